@@ -13,7 +13,7 @@ use crate::decisions::Decisions;
 use crate::decisions::state_update::StateUpdate;
 use crate::facts::Facts;
 use crate::gate::Gate;
-use crate::step::StepResult;
+use crate::step::{Refusal, StepResult};
 
 /// Number of operations that creations, updates and reboots of workers leave free for removals and
 /// small repairs, which they may wait for.
@@ -99,7 +99,8 @@ impl<'s> PlanBuilder<'s> {
         }
     }
 
-    pub(crate) fn wait(&mut self, address: Option<&Address>, reason: Condition) {
+    pub(crate) fn wait(&mut self, address: Option<&Address>, reason: impl Into<Refusal>) {
+        let reason = reason.into().condition;
         if let Some(manager) = address.filter(|it| self.facts.spec.is_in_manager_group(it)) {
             self.decisions.waiting_managers.insert(manager.clone());
         }
@@ -110,7 +111,9 @@ impl<'s> PlanBuilder<'s> {
     }
 
     pub(crate) fn report(&mut self, address: &Address, result: StepResult) {
-        let Err(condition) = result else { return };
+        let Err(Refusal { condition, .. }) = result else {
+            return;
+        };
         let hides_failure = matches!(
             condition,
             Condition::Rebooting { .. } | Condition::MassFailure { .. }

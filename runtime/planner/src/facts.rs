@@ -153,12 +153,14 @@ impl<'s> Facts<'s> {
             if let Some(elapsed) = self.reconcile_state.node_request_for(&node.id, self.now) {
                 return Err(Condition::LateRequest {
                     left: self.timer(self.policy.settle_time, elapsed),
-                });
+                }
+                .into());
             }
             if is_being_demoted(node) && member.is_manager() {
                 return Err(Condition::Demoting {
                     node: node.id.clone(),
-                });
+                }
+                .into());
             }
         }
         Ok(())
@@ -170,7 +172,8 @@ impl<'s> Facts<'s> {
                 Err(outcome_unknown(
                     self.words("reboot machine", "reboot host"),
                     self.timer(self.policy.settle_time, elapsed),
-                ))
+                )
+                .into())
             }
             _ => Ok(()),
         }
@@ -209,7 +212,8 @@ impl<'s> Facts<'s> {
             [false, true] => Err(outcome_unknown(
                 self.words("create machine", "set up host"),
                 Duration::ZERO,
-            )),
+            )
+            .into()),
             [is_lost, _] => Ok(is_lost),
         }
     }
@@ -307,7 +311,8 @@ impl<'s> Facts<'s> {
         {
             Some(resource) => Err(Condition::DependsOn {
                 address: resource.address.clone(),
-            }),
+            }
+            .into()),
             None => Ok(()),
         }
     }
@@ -326,7 +331,7 @@ impl<'s> Facts<'s> {
         }
         let seen_at = absence.map_or(self.now.boot, |absence| absence.first_at);
         let until = seen_at + self.policy.absence_interval;
-        Err(Condition::ConfirmingAbsence { seen_at, until })
+        Err(Condition::ConfirmingAbsence { seen_at, until }.into())
     }
 
     /// Checks that the Swarm's node states are reliable after the last election.
@@ -340,7 +345,7 @@ impl<'s> Facts<'s> {
         if self.inventory.complete {
             Ok(())
         } else {
-            Err(Condition::PartialListing)
+            Err(Condition::PartialListing.into())
         }
     }
 

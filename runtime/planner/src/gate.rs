@@ -37,7 +37,7 @@ use crate::decisions::Decisions;
 use crate::facts::Facts;
 use crate::facts::member::MemberContext;
 use crate::repair::check_running;
-use crate::step::{StepResult, refuse};
+use crate::step::{StepResult, Verdict, refuse};
 
 /// Kind of a disruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -142,6 +142,16 @@ impl<'m, 's> Disruption<'m, 's> {
         }
     }
 
+    /// Returns the verdict about an obstacle that passes by itself. A member that has begun sits it
+    /// out, and one that has not begun holds nothing.
+    fn wait_if_begun(&self) -> Verdict {
+        if self.harm == Harm::Begin {
+            Verdict::GiveWay
+        } else {
+            Verdict::Wait
+        }
+    }
+
     /// True if it takes away a voter that may answer. An unknown state is never down.
     pub(crate) fn stops_voter(&self) -> bool {
         let may_answer = |node: &Node| {
@@ -178,7 +188,7 @@ impl<'s> Gate<'_, 's> {
     /// Applies each rule whose row matches the harm and the cause.
     ///
     /// # Errors
-    /// The condition of the first rule that refuses.
+    /// The condition and the verdict of the first rule that refuses.
     pub(crate) fn admit<'m>(&self, disruption: Disruption<'m, 's>) -> StepResult<Permit<'m, 's>> {
         use Cause::{Broken, Decided, Down, Removal, Update};
         use Harm::{Begin, Demote, Drain, HandOver, Reboot, Settings, Terminate};
@@ -231,7 +241,7 @@ impl<'s> Gate<'_, 's> {
                 MachineState::Unknown | MachineState::ShuttingDown
             )
         });
-        machine.map_or(Ok(()), check_running)
+        Ok(machine.map_or(Ok(()), check_running)?)
     }
 
     /// After an election, the Swarm needs a minute to tell which nodes are down (I22).

@@ -75,7 +75,8 @@ fn next_step<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) -> Step
     if let Some(node) = nodes.find(|node| node.may_vote() && node.state == NodeState::Down) {
         return Err(Condition::PromotedByHand {
             node: node.id.clone(),
-        });
+        }
+        .into());
     }
     let operation = plan.operation(address).cloned();
     let operation = operation.as_ref();
@@ -137,7 +138,8 @@ fn step_in_phase<'s>(
         (NodeHealth::Unknown, Some(node)) => {
             return Err(Condition::NodeUnknown {
                 node: node.id.clone(),
-            });
+            }
+            .into());
         }
         (NodeHealth::Ready, Some(_))
             if !member.is_manager() && plan.facts.inventory.ending.contains(&machine.id) =>

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! observation ─► Facts ─► proposals, life cycle ─► Gate ─► Permit ─► PlanBuilder ─► requests
-//!                                                    └─► condition ─► status, plan, alerts
+//!                                                    └─► Verdict ─► status, plan, alerts
 //! ```
 
 use kit_model::{

@@ -32,7 +32,7 @@ impl<'s> PlanBuilder<'s> {
     fn push(&mut self, address: &Address, action: Action, why: impl Into<String>) -> StepResult {
         let facts = self.facts;
         if self.steps.len() >= facts.policy.max_requests {
-            return Err(Condition::TooManyOperations);
+            return Err(Condition::TooManyOperations.into());
         }
         facts
             .reconcile_state

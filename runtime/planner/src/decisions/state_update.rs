@@ -3,6 +3,8 @@
 //! The state has [`MAX_STATE_BYTES`]. Managers may use all of it. Everything that concerns workers
 //! stays below a lower limit, so that a manager can always be repaired.
 
+use crate::step::StepResult;
+
 use derive_more::{Deref, DerefMut};
 use kit_model::{
     Address, Approval, Availability, Batch, ClusterState, Condition, Failures, Generation,
@@ -123,7 +125,7 @@ impl<'a> StateUpdate<'a> {
     }
 
     /// Takes space for a change of workers, if `spare` more bytes stay free.
-    fn reserve(&mut self, bytes: usize, spare: usize) -> Result<(), Condition> {
+    fn reserve(&mut self, bytes: usize, spare: usize) -> StepResult {
         let used = *self.bytes.get_or_insert_with(|| {
             let operations = std::mem::take(&mut self.state.operations);
             let used = self.state.size() + operations.len() * OPERATION_BYTES;
@@ -139,9 +141,10 @@ impl<'a> StateUpdate<'a> {
             Err(Condition::StateFull {
                 bytes: bytes_after + spare,
                 limit: OPERATION_LIMIT,
-            })
+            }
+            .into())
         } else {
-            Err(Condition::TooManyOperations)
+            Err(Condition::TooManyOperations.into())
         }
     }
 
@@ -153,7 +156,7 @@ impl<'a> StateUpdate<'a> {
         kind: OperationKind,
         revision: &RevisionId,
         reserved: usize,
-    ) -> Result<(), Condition> {
+    ) -> StepResult {
         let phase = match kind {
             OperationKind::Remove => Phase::Drain,
             _ if self.inventory.live_machines_of(address).next().is_none() => Phase::Create,
@@ -170,7 +173,7 @@ impl<'a> StateUpdate<'a> {
                 .filter(|other| !self.is_manager(other))
                 .count();
             if open + reserved >= self.policy.max_open_operations {
-                return Err(Condition::TooManyOperations);
+                return Err(Condition::TooManyOperations.into());
             }
             self.reserve(OPERATION_BYTES, reserved * RESERVED_OPERATION_BYTES)?;
         }
@@ -215,9 +218,9 @@ impl<'a> StateUpdate<'a> {
     }
 
     /// Starts a batch, with the generation of this run.
-    pub(crate) fn start_batch(&mut self, batch: Batch) -> Result<(), Condition> {
+    pub(crate) fn start_batch(&mut self, batch: Batch) -> StepResult {
         if self.state.batches.len() >= self.policy.max_batches {
-            return Err(Condition::TooManyOperations);
+            return Err(Condition::TooManyOperations.into());
         }
         self.reserve(
             BATCH_BYTES + batch.slots.len() * RANGE_BYTES,
@@ -228,9 +231,9 @@ impl<'a> StateUpdate<'a> {
     }
 
     /// Checks that a wave of any size can start, and leaves space for repairs.
-    pub(crate) fn check_space_for_wave(&mut self) -> Result<(), Condition> {
+    pub(crate) fn check_space_for_wave(&mut self) -> StepResult {
         if self.state.batches.len() + RESERVED_BATCHES >= self.policy.max_batches {
-            return Err(Condition::TooManyOperations);
+            return Err(Condition::TooManyOperations.into());
         }
         self.reserve(
             0,
@@ -273,7 +276,7 @@ impl<'a> StateUpdate<'a> {
     ///
     /// # Errors
     /// When there is no space for that.
-    pub(crate) fn operation(&mut self, address: &Address) -> Result<&mut Operation, Condition> {
+    pub(crate) fn operation(&mut self, address: &Address) -> StepResult<&mut Operation> {
         let operation = self
             .own_operation(address)
             .expect("a step runs in an open operation");
@@ -410,7 +413,7 @@ impl<'a> StateUpdate<'a> {
     }
 
     /// Replaces the record of the Swarm's services, if there is space for it.
-    pub(crate) fn set_guard(&mut self, guard: ServiceGuard) -> Result<(), Condition> {
+    pub(crate) fn set_guard(&mut self, guard: ServiceGuard) -> StepResult {
         let added = guard
             .excused
             .len()

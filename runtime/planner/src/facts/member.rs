@@ -70,6 +70,7 @@ impl<'s> MemberContext<'s> {
             .live()
             .filter(|machine| machine.state == MachineState::Unknown)
             .try_for_each(check_running)
+            .map_err(Into::into)
     }
 
     /// Checks that the Swarm reports the state of each node.
@@ -77,7 +78,8 @@ impl<'s> MemberContext<'s> {
         match self.observed.nodes.iter().find(|node| node.is_unknown()) {
             Some(node) => Err(Condition::NodeUnknown {
                 node: node.id.clone(),
-            }),
+            }
+            .into()),
             None => Ok(()),
         }
     }

@@ -26,10 +26,11 @@ impl<'s> Facts<'s> {
     pub(crate) fn services(&'s self) -> StepResult<&'s [ServiceHealth<'s>]> {
         self.reads_tasks.set(true);
         match &self.swarm.workload {
-            Workload::NotRead => Err(Condition::TasksUnknown { why: None }),
+            Workload::NotRead => Err(Condition::TasksUnknown { why: None }.into()),
             Workload::Unreadable(why) => Err(Condition::TasksUnknown {
                 why: Some(why.clone()),
-            }),
+            }
+            .into()),
             Workload::Services(services) => Ok(self
                 .services
                 .get_or_init(|| service_health(self.swarm, services, |node| self.is_lost(node)))),
@@ -85,33 +86,28 @@ impl<'s> Facts<'s> {
         {
             Some(node) => Err(Condition::TasksUnknown {
                 why: Some(format!("the state of node {} is unknown", node.id)),
-            }),
+            }
+            .into()),
             None => Ok(()),
         }
     }
 
-    /// Checks that no task without a place is about to get one, on a node that joins or has just come
-    /// to fit it. It would pass for broken, or arrive on `node` just before the drain.
-    pub(crate) fn check_placement_is_final(
+    /// Returns a service whose task without a place is about to get one, on a node that joins or has
+    /// just come to fit it. The task would pass for broken, or arrive on `node` just before the drain.
+    pub(crate) fn service_being_placed<'h>(
         &self,
         node: &Node,
-        services: &[ServiceHealth<'_>],
-    ) -> StepResult {
-        for health in services
-            .iter()
-            .filter(|health| health.is_guarded() && health.service.fits(node))
-        {
+        services: &'h [ServiceHealth<'h>],
+    ) -> Option<&'h ServiceHealth<'h>> {
+        let fits = |health: &&ServiceHealth<'_>| health.is_guarded() && health.service.fits(node);
+        services.iter().filter(fits).find(|health| {
             let placeable_for = self.elapsed(Timer::Placeable, &health.service.name);
-            if placeable_for
+            placeable_for
                 .is_some_and(|elapsed| !self.timer(self.policy.stable_for, elapsed).is_zero())
                 || (health.unplaced > 0
                     && health.tasks_on(&node.id) > 0
                     && self.awaits_node_for(health.service))
-            {
-                return Err(health.over_budget());
-            }
-        }
-        Ok(())
+        })
     }
 
     /// Returns the number of tasks outside of `drained` that end because they need a worker. A

@@ -44,7 +44,8 @@ impl<'s> Facts<'s> {
                 return Err(Condition::LeavingLoadBalancer {
                     load_balancer: address.clone(),
                     left,
-                });
+                }
+                .into());
             }
         }
         Ok(())

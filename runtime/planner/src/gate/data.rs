@@ -8,7 +8,7 @@ use crate::facts::member::{MemberContext, works};
 use crate::gate::{Cause, Disruption, Gate, Harm};
 use crate::scheduling::data::{DataEffect, DataFate};
 use crate::scheduling::placement::needs_manager_on;
-use crate::step::{StepResult, refuse};
+use crate::step::{Refusal, StepResult, Verdict};
 
 impl<'s> Gate<'_, 's> {
     pub(super) fn data_survives(&self, disruption: &Disruption<'_, 's>) -> StepResult {
@@ -66,9 +66,11 @@ impl<'s> Gate<'_, 's> {
         if let Some(node) = member.observed.node_of(machine).or_else(|| nodes().next()) {
             match facts.services() {
                 // The quorum must not depend on the list of tasks.
-                Err(Condition::TasksUnknown { why: Some(_) })
-                    if member.is_manager() && !node.is_healthy_voter() => {}
-                Err(condition) => return Err(condition),
+                Err(Refusal {
+                    condition: Condition::TasksUnknown { why: Some(_) },
+                    ..
+                }) if member.is_manager() && !node.is_healthy_voter() => {}
+                Err(refusal) => return Err(refusal),
                 Ok(_) if node.state == NodeState::Unknown || works(member, machine) => {
                     return nodes().try_for_each(|node| self.check_data(node, true));
                 }
@@ -105,10 +107,10 @@ impl<'s> Gate<'_, 's> {
             return Ok(());
         }
 
-        Err(Condition::DataKept {
+        Err(Verdict::AskPerson.because(Condition::DataKept {
             machine: machine.id.clone(),
             owners,
-        })
+        }))
     }
 
     /// Returns the services and containers that lose data, and lack an operator's consent.
@@ -149,5 +151,5 @@ impl<'s> Gate<'_, 's> {
 }
 
 fn check_none_at_risk(owners: Vec<String>) -> StepResult {
-    refuse((!owners.is_empty()).then_some(Condition::DataAtRisk { owners }))
+    Verdict::AskPerson.refuse((!owners.is_empty()).then_some(Condition::DataAtRisk { owners }))
 }

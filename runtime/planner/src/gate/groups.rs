@@ -8,7 +8,7 @@ use crate::gate::{Cause, Disruption, Gate};
 use crate::observation::members::NodeHealth;
 use crate::observation::saturating_count;
 use crate::reconcile_state::UNAVAILABLE_FOR;
-use crate::step::{StepResult, refuse};
+use crate::step::{Refusal, StepResult, Verdict, refuse};
 
 impl<'s> Gate<'_, 's> {
     /// Kit leaves a paused member alone (I31).
@@ -19,7 +19,9 @@ impl<'s> Gate<'_, 's> {
     /// Checks that no operator has paused the member.
     pub(crate) fn check_not_paused(&self, address: &Address) -> StepResult {
         match self.decisions.next_state.paused_members.get(address) {
-            Some(why) => Err(Condition::MemberPaused { why: why.clone() }),
+            Some(why) => {
+                Err(Verdict::GiveWay.because(Condition::MemberPaused { why: why.clone() }))
+            }
             None => Ok(()),
         }
     }
@@ -36,7 +38,7 @@ impl<'s> Gate<'_, 's> {
         if self.decisions.is_ordered(member) {
             return Ok(());
         }
-        refuse(self.decisions.stopped_update(member.group).map(|stopped| {
+        Verdict::AskPerson.refuse(self.decisions.stopped_update(member.group).map(|stopped| {
             Condition::UpdateStopped {
                 because: stopped.because.clone(),
                 why: stopped.why.clone(),
@@ -54,7 +56,7 @@ impl<'s> Gate<'_, 's> {
         };
         match self.facts.window_of(member.group) {
             Some(WindowState::Closed { left }) if is_limited && !is_urgent() => {
-                Err(Condition::OutsideWindow { left })
+                Err(Verdict::GiveWay.because(Condition::OutsideWindow { left }))
             }
             _ => Ok(()),
         }
@@ -81,7 +83,7 @@ impl<'s> Gate<'_, 's> {
                     .timer(UNAVAILABLE_FOR, facts.now.since(*since))
                     .is_zero() =>
             {
-                Err(Condition::NoSuccessor { why: why.clone() })
+                Err(Condition::NoSuccessor { why: why.clone() }.into())
             }
             _ => Ok(()),
         }
@@ -201,10 +203,12 @@ impl<'s> Gate<'_, 's> {
         };
         let is_full =
             unavailable >= allowed || disruption.wave_size.is_some_and(|size| size >= room);
-        refuse(is_full.then_some(Condition::Budget {
-            unavailable,
-            allowed,
-        }))
+        Verdict::GiveWay
+            .refuse(is_full.then_some(Condition::Budget {
+                unavailable,
+                allowed,
+            }))
+            .map_err(Refusal::for_group)
     }
 
     /// No fourth replacement follows three failed ones (I16).
@@ -223,7 +227,7 @@ impl<'s> Gate<'_, 's> {
             }
             _ => return Ok(()),
         };
-        Err(Condition::PausedAfterFailures { failures, last })
+        Err(Verdict::AskPerson.because(Condition::PausedAfterFailures { failures, last }))
     }
 
     pub(super) fn failure_is_local(&self, disruption: &Disruption<'_, 's>) -> StepResult {
@@ -252,7 +256,8 @@ impl<'s> Gate<'_, 's> {
             .approvals
             .iter()
             .any(|approval| approval.asks_for_repair_of(&member.address));
-        refuse((is_mass && !is_ordered).then_some(Condition::MassFailure { unhealthy, total }))
+        Verdict::AskPerson
+            .refuse((is_mass && !is_ordered).then_some(Condition::MassFailure { unhealthy, total }))
     }
 
     /// Kit interrupts neither its own scripts on a host nor the package manager.

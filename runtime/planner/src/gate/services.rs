@@ -7,7 +7,7 @@ use kit_model::{Availability, Batch, Condition, GroupSpec, Node, OperationKind, 
 use crate::facts::services::failure_on_new_nodes;
 use crate::gate::{Cause, Disruption, Gate, Harm};
 use crate::scheduling::budget::ServiceHealth;
-use crate::step::{StepResult, refuse, wait_for};
+use crate::step::{Refusal, StepResult, Verdict, wait_for};
 
 impl<'s> Gate<'_, 's> {
     /// After a service was harmed, no further node is drained.
@@ -18,10 +18,15 @@ impl<'s> Gate<'_, 's> {
 
     /// Checks that no harm to a service has stopped the voluntary disruptions.
     pub(crate) fn check_not_stopped(&self) -> StepResult {
-        match &self.decisions.next_state.guard.stopped {
-            Some(harm) => Err(Condition::ServiceHarmed(harm.clone())),
-            None => Ok(()),
-        }
+        // The stop is committed before a member takes its drain back.
+        let verdict = match self.facts.state.guard.stopped {
+            Some(_) => Verdict::AskPerson,
+            None => Verdict::Wait,
+        };
+        let harm = self.decisions.next_state.guard.stopped.clone();
+        verdict
+            .refuse(harm.map(Condition::ServiceHarmed))
+            .map_err(Refusal::for_group)
     }
 
     /// Returns the ready node of a disruption. The only manager is never drained.
@@ -66,12 +71,13 @@ impl<'s> Gate<'_, 's> {
             return Ok(());
         }
         // The update of a manager may wait for the member that needs this IP address.
-        wait_for(
-            facts
-                .open_wave(is_removal || facts.is_in_the_way(member))
-                .as_ref()
-                .filter(|other| *other != address),
-        )?;
+        let open = facts.open_wave(is_removal || facts.is_in_the_way(member));
+        if let Some(address) = open.filter(|other| other != address) {
+            let verdict = disruption.wait_if_begun();
+            return Err(verdict
+                .because(Condition::AnotherDisrupted { address })
+                .for_group());
+        }
         let first = self
             .decisions
             .wave
@@ -94,7 +100,9 @@ impl<'s> Gate<'_, 's> {
         };
         let services = facts.services()?;
         facts.check_nodes_known()?;
-        facts.check_placement_is_final(node, services)?;
+        if let Some(health) = facts.service_being_placed(node, services) {
+            return Err(self.over_budget(disruption, health));
+        }
         let earlier = facts
             .state
             .operations
@@ -126,10 +134,27 @@ impl<'s> Gate<'_, 's> {
                 + health.left_behind(&drained)
                 + facts.lost_by_promotions(health, node);
             if !health.allows(node, &self.decisions.wave, lost) {
-                return Err(health.over_budget());
+                return Err(self.over_budget(disruption, health));
             }
         }
         Ok(())
+    }
+
+    /// An update that has moved no task yet gives way, because the service may stay short for long.
+    fn over_budget(&self, disruption: &Disruption<'_, 's>, health: &ServiceHealth<'_>) -> Refusal {
+        let member = disruption.member;
+        let operation = self.decisions.next_state.operations.get(&member.address);
+        let is_untouched = operation.is_some_and(|it| it.is_update() && it.availability.is_none())
+            && member
+                .observed
+                .live()
+                .all(|machine| self.facts.check_deregistered(machine).is_ok());
+        let verdict = if is_untouched {
+            Verdict::GiveWay
+        } else {
+            Verdict::Wait
+        };
+        verdict.because(health.over_budget()).for_member()
     }
 
     /// No drain ends a service permanently, unless an operator has allowed that.
@@ -147,7 +172,7 @@ impl<'s> Gate<'_, 's> {
         else {
             return Ok(());
         };
-        refuse(self.facts.services()?.iter().find_map(|health| {
+        Verdict::AskPerson.refuse(self.facts.services()?.iter().find_map(|health| {
             Some(Condition::ServiceWouldEnd {
                 why: self.why_ends(health, node)?,
                 service: health.service.name.clone(),

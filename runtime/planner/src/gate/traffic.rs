@@ -8,7 +8,7 @@ use crate::facts::member::MemberContext;
 use crate::gate::{Disruption, Gate, Harm};
 use crate::reconcile_state::timers::Timer;
 use crate::scheduling::budget::ServiceHealth;
-use crate::step::{StepResult, refuse, wait_until};
+use crate::step::{StepResult, Verdict, refuse, wait_until};
 
 impl<'s> Gate<'_, 's> {
     /// Another node can take the floating IP of the group, unless none will remain that could.
@@ -85,9 +85,11 @@ impl<'s> Gate<'_, 's> {
                 && self.facts.broken_tasks(health, disruption.member.group) == 0
         };
         let rollout = self.facts.services()?.iter().find(is_rolled_out);
-        refuse(rollout.map(|health| Condition::RolloutRunning {
-            service: health.service.name.clone(),
-        }))
+        disruption
+            .wait_if_begun()
+            .refuse(rollout.map(|health| Condition::RolloutRunning {
+                service: health.service.name.clone(),
+            }))
     }
 
     /// True if a task of a service has no node, or has been starting for `service_timeout`.
@@ -120,16 +122,17 @@ impl<'s> Gate<'_, 's> {
                 && (health.service.is_updating
                     || (disruption.harm != Harm::Begin && starts(health)))
         };
-        let service = facts.services()?.iter().find(is_unsafe);
-        refuse(service.map(|health| {
-            let (service, is_updating) = (health.service.name.clone(), health.service.is_updating);
-            match is_updating && self.is_stuck(health, disruption) {
-                true => Condition::RolloutStuck { service },
-                false => Condition::ElectionUnsafe {
-                    service,
-                    is_updating,
-                },
-            }
-        }))
+        let Some(health) = facts.services()?.iter().find(is_unsafe) else {
+            return Ok(());
+        };
+        let (service, is_updating) = (health.service.name.clone(), health.service.is_updating);
+        Err(match is_updating && self.is_stuck(health, disruption) {
+            // The rollout may need this node.
+            true => Verdict::GiveWay.because(Condition::RolloutStuck { service }),
+            false => Verdict::Wait.because(Condition::ElectionUnsafe {
+                service,
+                is_updating,
+            }),
+        })
     }
 }

@@ -10,7 +10,7 @@ use crate::facts::member::{MemberContext, is_being_demoted};
 use crate::gate::{Cause, Disruption, Gate, Harm};
 use crate::observation::members::NodeHealth;
 use crate::observation::quorum::{ServicePeers, majority};
-use crate::step::{StepResult, refuse, wait_for, wait_until};
+use crate::step::{Refusal, StepResult, Verdict, refuse, wait_until};
 
 impl<'s> Gate<'_, 's> {
     /// A majority remains, of the Swarm's voters (I1) or of a stateful service (I28).
@@ -28,13 +28,15 @@ impl<'s> Gate<'_, 's> {
                 || self
                     .decisions
                     .is_approved(&Approval::Outage(address.clone()));
-            return refuse((!is_approved).then_some(Condition::NeedsOutage));
+            return Verdict::AskPerson.refuse((!is_approved).then_some(Condition::NeedsOutage));
         }
         let is_own = |id: &NodeId| member.observed.nodes.iter().any(|node| node.id == *id);
         if disruption.stops_voter()
             || (disruption.harm != Harm::Demote && !voters.stale().iter().all(is_own))
         {
-            voters.check_stale()?;
+            disruption
+                .wait_if_begun()
+                .refuse(voters.check_stale().err())?;
         }
         let result = match disruption.harm {
             Harm::Demote => voters.may_demote(disruption.stops_voter().then_some(address)),
@@ -49,7 +51,7 @@ impl<'s> Gate<'_, 's> {
         {
             facts.check_election()?;
         }
-        result
+        result.map_err(lacks_quorum)
     }
 
     /// A worker with a vote is demoted before anything else happens to it.
@@ -64,13 +66,13 @@ impl<'s> Gate<'_, 's> {
         }
         let peers = ServicePeers::of(&member.address, &self.decisions.next_state, facts.observed);
         if member.node_health() == NodeHealth::Down {
-            return peers.check_started();
+            return peers.check_started().map_err(lacks_quorum);
         }
         // A service that the file makes this small stops with each replacement.
         if peers.entries <= 2 && peers.entries == member.group.count {
             return Ok(());
         }
-        peers.may_stop()
+        peers.may_stop().map_err(lacks_quorum)
     }
 
     /// False for a member that has yet to join its service, or is known not to serve again.
@@ -94,7 +96,8 @@ impl<'s> Gate<'_, 's> {
                 .decisions
                 .service_peers(member)
                 .find(|(_, peer)| peer.stage == ServiceStage::Joining || peer.removed_by.is_some());
-            return wait_for(
+            return self.wait_for_voter(
+                disruption,
                 self.unhealthy_member(member)
                     .or(changing.map(|(address, _)| address))
                     .as_ref(),
@@ -104,21 +107,51 @@ impl<'s> Gate<'_, 's> {
             return Ok(());
         }
         if disruption.stops_voter() {
-            return self.check_others_at_rest(member);
+            return self.check_others_at_rest(disruption);
         }
         // A stale voter, and a promoted worker that is down, only raise the majority.
         if !member.is_manager() || member.observed.has_healthy_voter() {
             return Ok(());
         }
-        wait_for(
+        self.wait_for_voter(
+            disruption,
             self.manager_in_turn()
                 .filter(|first| **first != member.address),
         )
     }
 
+    /// Refuses if there is an `other` voter to wait for. Two voters must not wait for each other, so
+    /// this one gives way, unless the other one is about to finish or its state is unknown.
+    fn wait_for_voter(
+        &self,
+        disruption: &Disruption<'_, 's>,
+        other: Option<&Address>,
+    ) -> StepResult {
+        let (facts, member) = (self.facts, disruption.member);
+        let Some(other) = other else { return Ok(()) };
+        let is_voter = facts.is_manager(&member.address) || member.group.role == Role::Stateful;
+        let is_ending = self
+            .decisions
+            .operation(other)
+            .is_some_and(|other| matches!(other.phase, Phase::Join | Phase::Undo))
+            && facts.spec.managers().contains(other)
+            && facts.observed.is_healthy(other);
+        let may_last = !is_ending && facts.member(other).check_nodes_known().is_ok();
+        let verdict = if is_voter && may_last {
+            Verdict::GiveWay
+        } else {
+            disruption.wait_if_begun()
+        };
+        let address = other.clone();
+        Err(verdict
+            .because(Condition::AnotherDisrupted { address })
+            .for_group())
+    }
+
     /// Checks that no other voter has an operation or is paused, and that each is healthy: after
     /// a failure, for a while.
-    fn check_others_at_rest(&self, member: &MemberContext<'s>) -> StepResult {
+    fn check_others_at_rest(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let member = disruption.member;
         let (facts, state) = (self.facts, &*self.decisions.next_state);
         let voters = facts.swarm.nodes.iter().filter(|node| node.may_vote());
         // A removed manager without a node may join at any time until its machine has stopped.
@@ -156,15 +189,21 @@ impl<'s> Gate<'_, 's> {
             }
             false => !facts.is_manager(other) || is_back(other),
         };
-        wait_for(others().find(|other| {
-            state.operations.contains_key(*other)
-                && (self.decisions.has_step(other) || !may_pass(other))
-        }))?;
-        wait_for(others().find(|other| {
-            state.paused_members.contains_key(*other)
-                || !facts.observed.member(other).has_healthy_voter()
-                || (facts.is_manager(other) && !facts.observed.is_healthy(other))
-        }))?;
+        self.wait_for_voter(
+            disruption,
+            others().find(|other| {
+                state.operations.contains_key(*other)
+                    && (self.decisions.has_step(other) || !may_pass(other))
+            }),
+        )?;
+        self.wait_for_voter(
+            disruption,
+            others().find(|other| {
+                state.paused_members.contains_key(*other)
+                    || !facts.observed.member(other).has_healthy_voter()
+                    || (facts.is_manager(other) && !facts.observed.is_healthy(other))
+            }),
+        )?;
         let mut demoted = voters.filter(|node| is_being_demoted(node));
         refuse(demoted.next().map(|node| Condition::Demoting {
             node: node.id.clone(),
@@ -234,7 +273,13 @@ impl<'s> Gate<'_, 's> {
             }
             (true, _) => None,
         };
-        refuse(promoted.map(|node| Condition::PromotedByHand {
+        // A manager gives up its turn, because the demotion needs that.
+        let verdict = if facts.is_manager(&member.address) {
+            Verdict::GiveWay
+        } else {
+            Verdict::Wait
+        };
+        verdict.refuse(promoted.map(|node| Condition::PromotedByHand {
             node: node.id.clone(),
         }))
     }
@@ -281,4 +326,9 @@ impl<'s> Gate<'_, 's> {
             !self.facts.observed.is_healthy(peer) || self.check_not_paused(peer).is_err()
         })
     }
+}
+
+/// The repair that restores the quorum may need the turn of this member.
+const fn lacks_quorum(condition: Condition) -> Refusal {
+    Verdict::GiveWay.because(condition).for_group()
 }

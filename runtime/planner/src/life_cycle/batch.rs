@@ -71,7 +71,9 @@ pub(crate) fn free_slots(
     match plan.facts.services() {
         Ok([])
             if plan.facts.state.guard.kept.is_empty() && !plan.facts.data().has_data(surplus) => {}
-        Err(condition @ Condition::TasksUnknown { why: None }) => return Err(condition),
+        Err(refusal) if refusal.condition == (Condition::TasksUnknown { why: None }) => {
+            return Err(refusal);
+        }
         Ok(_) | Err(_) => return Ok(usize::MAX),
     }
     let existing = plan
@@ -92,7 +94,8 @@ pub(crate) fn free_slots(
     match (group.count as usize + repeated).saturating_sub(existing + planned) {
         0 => Err(Condition::WaitingForRemoval {
             surplus: surplus.clone(),
-        }),
+        }
+        .into()),
         free => Ok(free),
     }
 }

@@ -16,7 +16,7 @@ use crate::facts::Facts;
 use crate::facts::member::MemberContext;
 use crate::life_cycle::create::reserved_ips;
 use crate::life_cycle::drain::update_machine;
-use crate::step::{Progress, StepResult};
+use crate::step::{Progress, Refusal, StepResult};
 
 /// Number of refusals of one creation after which Kit tries another way.
 pub(super) const REFUSALS: u32 = 2;
@@ -125,7 +125,10 @@ pub(super) fn try_other_type<'s>(
         return Ok(Progress::Done);
     };
     match plan.restart(address, OperationKind::Repair, other) {
-        Err(Condition::TooManyOperations) => return Ok(Progress::Done),
+        Err(Refusal {
+            condition: Condition::TooManyOperations,
+            ..
+        }) => return Ok(Progress::Done),
         result => result?,
     }
     let stopped = StoppedUpdate {

@@ -169,7 +169,8 @@ fn create_machine<'s>(
     let Some(spec) = facts.specs.get(&operation.revision) else {
         return Err(Condition::RevisionUnreadable {
             why: format!("{} is not loaded", operation.revision),
-        });
+        }
+        .into());
     };
     if let Some(volume) = spec
         .members
@@ -182,7 +183,7 @@ fn create_machine<'s>(
     let token = Token::of_generation(&facts.state.uid, address, operation.generation);
     let request = machine_request(&facts.state.uid, spec, address, operation.generation, token);
     let Some(mut request) = request else {
-        return Err(Condition::CannotReproduce);
+        return Err(Condition::CannotReproduce.into());
     };
     if joins_as_new_node(plan, context) {
         request = with_boot(request, |boot| boot.new_node = true);
@@ -197,7 +198,7 @@ fn create_machine<'s>(
             let revision = plan.repair_revision(context.group, address, None);
             plan.restart(address, operation.kind, revision)?;
         }
-        return Err(Condition::CannotReproduce);
+        return Err(Condition::CannotReproduce.into());
     }
     let retries = &facts.reconcile_state.retries;
     if let Some(gone) = retries.created_machine(address, &request.token) {

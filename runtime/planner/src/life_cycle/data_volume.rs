@@ -71,7 +71,8 @@ fn create_data_volume<'s>(
         );
         return Err(Condition::DependsOn {
             address: address.clone(),
-        });
+        }
+        .into());
     }
     if operation.request_hash.is_some()
         || restore
@@ -81,7 +82,7 @@ fn create_data_volume<'s>(
         // The tokens of this generation belong to the former volume.
         return match facts.creation_left(&member.address) {
             Duration::ZERO => plan.restart(&member.address, operation.kind, &operation.revision),
-            left => Err(outcome_unknown("create volume", left)),
+            left => Err(outcome_unknown("create volume", left).into()),
         };
     }
     add_volume_step(plan, member, wanted, operation)

@@ -10,7 +10,7 @@ use crate::gate::{Cause, Disruption, Harm, Permit};
 use crate::life_cycle::undo::undo;
 use crate::life_cycle::wave::check_wave_is_final;
 use crate::reconcile_state::timers::Timer;
-use crate::step::{Progress, StepResult, wait_until};
+use crate::step::{Progress, Refusal, StepResult, wait_until};
 
 /// Records the managers with a vote, and ends the turn of one without an operation.
 pub(crate) fn record_voters(plan: &mut PlanBuilder<'_>) {
@@ -53,12 +53,14 @@ fn admit_demotion<'m, 's>(
     if node.role == NodeRole::Worker {
         return Err(Condition::Demoting {
             node: node.id.clone(),
-        });
+        }
+        .into());
     }
     if node.is_unknown() {
         return Err(Condition::NodeUnknown {
             node: node.id.clone(),
-        });
+        }
+        .into());
     }
     plan.gate()
         .admit(Disruption::new(Harm::Demote, cause, member).of_node(node))
@@ -153,7 +155,7 @@ pub(crate) fn demote_stale_voter<'s>(
         .iter()
         .find(|other| is_down && other.is_healthy_voter())
     else {
-        return plan.facts.voters.check_stale();
+        return Ok(plan.facts.voters.check_stale()?);
     };
     let permit = admit_demotion(plan, &member, node, Cause::Broken)?;
     if !successor.is_recorded_as(address) {
@@ -187,18 +189,21 @@ pub(super) fn promote<'s>(
         .gate()
         .admit(Disruption::new(Harm::Settings, Cause::Update, member).of_node(node))
     {
-        Ok(_) | Err(Condition::TasksUnknown { why: Some(_) }) => {}
-        Err(condition @ Condition::DataAtRisk { .. }) => {
-            return undo(plan, member).and(Err(condition));
-        }
-        Err(condition) => return Err(condition),
+        Ok(_)
+        | Err(Refusal {
+            condition: Condition::TasksUnknown { why: Some(_) },
+            ..
+        }) => {}
+        Err(refusal) if refusal.gives_way() => return undo(plan, member).and(Err(refusal)),
+        Err(refusal) => return Err(refusal),
     }
     plan.start_repair(address)?;
     plan.state_mut().advance(address, Some(Phase::Join));
     if node.role == NodeRole::Manager {
         return Err(Condition::Joining {
             machine: machine.id.clone(),
-        });
+        }
+        .into());
     }
     let action = Action::SetRole {
         node: node.id.clone(),

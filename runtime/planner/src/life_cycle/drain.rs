@@ -137,7 +137,7 @@ fn move_services<'s>(
         .iter()
         .filter(|_| facts.state.guard.moving);
     if let Some(health) = services.find(|health| health.may_arrive_on(&node.id)) {
-        return Err(health.over_budget());
+        return Err(health.over_budget().into());
     }
     let moving: Vec<&ServiceHealth<'_>> = facts
         .services()?
@@ -175,12 +175,13 @@ fn move_services<'s>(
         false => facts.left(Timer::Paused, node.id.as_str(), group.service_timeout),
     };
     if left.is_zero() {
-        return Err(stop_disruptions(plan, address, first.failed_move()));
+        return Err(stop_disruptions(plan, address, first.failed_move()).into());
     }
     Err(Condition::MovingTasks {
         service: first.service.name.clone(),
         left,
-    })
+    }
+    .into())
 }
 
 /// Adds a request for a service, unless this plan has one. A second one would name an outdated

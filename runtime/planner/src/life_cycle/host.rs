@@ -12,7 +12,7 @@ use crate::life_cycle::maintenance::check_planned_reboot;
 use crate::life_cycle::reboot::time_to_repair;
 use crate::reconcile_state::Reboot;
 use crate::reconcile_state::timers::Timer;
-use crate::step::StepResult;
+use crate::step::{Refusal, StepResult};
 
 fn host_restarts(why: &str, is_restarted: bool, left: Duration) -> Condition {
     Condition::HostRestarts {
@@ -48,21 +48,24 @@ pub(super) fn restart_host<'s>(
     let grace_left = facts.timer(member.group.grace, down_for);
     let is_unknown = member.observed.nodes.iter().any(|node| node.is_unknown());
     if grace_left.is_zero() && !member.observed.has_only_down_nodes() && !is_unknown {
-        return Err(stays(
-            "the Swarm does not report its node as down, so check its SSH server",
-        ));
+        return Err(
+            stays("the Swarm does not report its node as down, so check its SSH server").into(),
+        );
     }
     if !has_power {
-        return Err(stays(
-            "Kit cannot create a host: restart it, or replace it in the file",
-        ));
+        return Err(
+            stays("Kit cannot create a host: restart it, or replace it in the file").into(),
+        );
     }
-    if let Err(Condition::PausedAfterFailures { failures, last }) =
-        plan.gate().check_failures(address)
+    if let Err(Refusal {
+        condition: Condition::PausedAfterFailures { failures, last },
+        ..
+    }) = plan.gate().check_failures(address)
     {
         return Err(stays(&format!(
             "{failures} restarts failed ({last}): repair it, or replace it in the file"
-        )));
+        ))
+        .into());
     }
     if let Some(node) = member
         .observed
@@ -72,15 +75,16 @@ pub(super) fn restart_host<'s>(
     {
         return Err(Condition::NodeStillReady {
             node: node.id.clone(),
-        });
+        }
+        .into());
     }
     if !grace_left.is_zero() {
-        return Err(waits(time_to_repair(plan, member, grace_left)?));
+        return Err(waits(time_to_repair(plan, member, grace_left)?).into());
     }
     if facts.state.operations.contains_key(address) {
         // The end of the former operation is committed first, so that its reboot does not count
         // for the next one.
-        return Err(waits(Duration::ZERO));
+        return Err(waits(Duration::ZERO).into());
     }
     let permit = plan
         .gate()
@@ -113,10 +117,10 @@ fn end_host_operation<'s>(
                 .operation_left(address, facts.policy.start_timeout(member.group))
                 .is_zero() =>
         {
-            return Err(stays("Kit continues its work on the host when it answers"));
+            return Err(stays("Kit continues its work on the host when it answers").into());
         }
         (Reboot::Done, since) if since < boot_timeout => {
-            return Err(host_restarts(why, true, facts.timer(boot_timeout, since)));
+            return Err(host_restarts(why, true, facts.timer(boot_timeout, since)).into());
         }
         (Reboot::Done, _) => Some("no answer after a restart"),
         (Reboot::Refused(error), _) => Some(error.as_str()),
@@ -129,7 +133,7 @@ fn end_host_operation<'s>(
     // Other members must not wait for it. A drained node keeps its operation, which
     // restores its availability.
     if operation.availability.is_some() {
-        return Err(stays("restart it, or remove it from the file"));
+        return Err(stays("restart it, or remove it from the file").into());
     }
     if let Some(failure) = failure {
         plan.state_mut().fail(address, failure);

@@ -84,9 +84,9 @@ pub(super) fn wait_for_node<'s>(
         }
         // Outside of an update, a member may need hours to copy its data.
         Some(why) if !plan.is_outdated(member) => {
-            return Err(Condition::ServiceNotStarted { why });
+            return Err(Condition::ServiceNotStarted { why }.into());
         }
-        Some(_) if !has_failed_lastingly(plan.facts, member) => return Err(starts()),
+        Some(_) if !has_failed_lastingly(plan.facts, member) => return Err(starts().into()),
         Some(_) => {
             let why = plan.update_reason(member, machine);
             return replace(plan, member, Cause::Down, operation.kind, &why);
@@ -219,7 +219,7 @@ fn await_ports<'s>(
         return Ok(Progress::Sent);
     }
     match is_drained {
-        true => Err(Condition::NotServing { why }),
+        true => Err(Condition::NotServing { why }.into()),
         false => Ok(Progress::Done),
     }
 }
@@ -311,7 +311,8 @@ pub(crate) fn remove_node(
     if node.is_ready() && !force {
         return Err(Condition::NodeStillReady {
             node: node.id.clone(),
-        });
+        }
+        .into());
     }
     plan.add_step(
         address,

@@ -118,7 +118,8 @@ pub(super) fn check_registered<'s>(
             return Err(Condition::JoiningLoadBalancer {
                 load_balancer: address.clone(),
                 left,
-            });
+            }
+            .into());
         }
     }
     let node = member.observed.node_of(machine);

@@ -89,8 +89,9 @@ pub(super) fn check_maintenance_is_over<'s>(
         // Docker starts with the host, before the boot records the reboot.
         Condition::Joining { .. } => Condition::HostBusy {
             work: HostWork::Reboot,
-        },
-        condition => condition,
+        }
+        .into(),
+        condition => condition.into(),
     })
 }
 

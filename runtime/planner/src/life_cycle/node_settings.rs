@@ -37,8 +37,8 @@ pub(super) fn change_node<'s>(
             plan.apply_settings(permit).map(Progress::sent)
         }
         // A repair of this node ends without its settings.
-        Err(condition) => {
-            plan.wait(Some(address), condition);
+        Err(refusal) => {
+            plan.wait(Some(address), refusal);
             Ok(Progress::Done)
         }
     }

@@ -45,7 +45,7 @@ pub(super) fn pin_services(
     let facts = plan.facts;
     let intent = plan.operation(address);
     let generation = intent.map_or(Generation(0), |intent| intent.generation);
-    let mut result = Ok(());
+    let mut result: StepResult = Ok(());
     for health in facts.services()? {
         let service = health.service;
         if !runs_with_data_on(service, node) || !affected(service) {
@@ -55,7 +55,8 @@ pub(super) fn pin_services(
             return Err(Condition::ServiceBudget {
                 shortage: health.shortage(),
                 budget: 1,
-            });
+            }
+            .into());
         }
         plan.pinned.insert(&service.name);
         if service
@@ -77,7 +78,8 @@ pub(super) fn pin_services(
         result = Err(Condition::PinningService {
             service: service.name.clone(),
             is_updating,
-        });
+        }
+        .into());
     }
     result
 }

@@ -18,7 +18,7 @@ use crate::observation::members::NodeHealth;
 use crate::reconcile_state::Reboot;
 use crate::reconcile_state::timers::Timer;
 use crate::repair::is_from_recovery;
-use crate::step::StepResult;
+use crate::step::{Refusal, StepResult};
 
 /// Number of reboots without an answer after which a machine is replaced.
 const MAX_UNCONFIRMED: u32 = 2;
@@ -33,7 +33,7 @@ pub(super) fn repair_node<'s>(
         // Quorum recovery or an earlier leader has created it, or a new leader lacks its reports.
         if member.group.role == Role::Stateful || !start_left(plan.facts, member, machine).is_zero()
         {
-            return Err(start_condition(plan.facts, member, machine));
+            return Err(start_condition(plan.facts, member, machine).into());
         }
     } else if let left = plan.facts.left(
         Timer::Down,
@@ -46,8 +46,9 @@ pub(super) fn repair_node<'s>(
             Some(why) => Condition::ServiceDown {
                 why,
                 grace_left: Some(grace_left),
-            },
-            None => Condition::NodeDown { grace_left },
+            }
+            .into(),
+            None => Condition::NodeDown { grace_left }.into(),
         });
     }
     reboot_now(plan, member)
@@ -71,11 +72,22 @@ pub(super) fn time_to_repair<'s>(
         .gate()
         .admit(Disruption::new(Harm::Reboot, Cause::Down, member))
     {
-        Err(Condition::AfterElection { left }) if is_known() => Ok(left.max(grace_left)),
-        Ok(_) | Err(Condition::PromotedByHand { .. } | Condition::TransferringLeadership) => {
-            Ok(grace_left)
-        }
-        Err(condition) => Err(condition),
+        Err(Refusal {
+            condition: Condition::AfterElection { left },
+            ..
+        }) if is_known() => Ok(left.max(grace_left)),
+        Ok(_)
+        | Err(
+            Refusal {
+                condition: Condition::PromotedByHand { .. },
+                ..
+            }
+            | Refusal {
+                condition: Condition::TransferringLeadership,
+                ..
+            },
+        ) => Ok(grace_left),
+        Err(refusal) => Err(refusal),
     }
 }
 
@@ -149,7 +161,7 @@ pub(super) fn continue_reboot<'s>(
                 Duration::ZERO => {
                     replace_after_reboot(plan, member, machine, "it stayed down after a reboot")
                 }
-                left => Err(Condition::Rebooting { left }),
+                left => Err(Condition::Rebooting { left }.into()),
             }
         }
     }

@@ -133,7 +133,7 @@ pub(super) fn health_failure<'s>(
         why,
         facts.healthy_left(&member.address, member.group.service_timeout),
     ) {
-        (Some(why), left) if !left.is_zero() => Err(Condition::HealthCheck { why, left }),
+        (Some(why), left) if !left.is_zero() => Err(Condition::HealthCheck { why, left }.into()),
         (failure, _) => Ok(failure),
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn remove_surplus<'s>(
             .filter(|machine| machine.id != survivor.id)
     };
     let Some(surplus) = others().find(|machine| machine.state != MachineState::ShuttingDown) else {
-        return others().try_for_each(repair::check_running);
+        return Ok(others().try_for_each(repair::check_running)?);
     };
     if member.member.is_none() {
         return remove_surplus_of_slot(plan, member, survivor, surplus);
@@ -95,7 +95,7 @@ fn remove_surplus_of_slot<'s>(
     let is_awaited =
         operation.is_some_and(|operation| operation.generation == surplus.ownership.generation);
     if is_awaited && node.is_none() && !start_left(facts, slot, surplus).is_zero() {
-        return Err(start_condition(facts, slot, surplus));
+        return Err(start_condition(facts, slot, surplus).into());
     }
     if facts
         .state

@@ -14,7 +14,7 @@ use crate::facts::member::MemberContext;
 use crate::facts::services::failure_on_new_nodes;
 use crate::reconcile_state::timers::Timer;
 use crate::scheduling::budget::ServiceHealth;
-use crate::step::{StepResult, refuse};
+use crate::step::{Refusal, StepResult, refuse};
 
 /// Checks that the tasks of a drained node run elsewhere, before its machine is terminated. If
 /// the node `returns` on a new machine, tasks without a place wait for that.
@@ -74,7 +74,10 @@ pub(super) fn check_tasks_returned<'s>(
         return Ok(());
     }
     match check_services_recovered(plan, member) {
-        Err(Condition::ServiceHarmed(_)) => Ok(()),
+        Err(Refusal {
+            condition: Condition::ServiceHarmed(_),
+            ..
+        }) => Ok(()),
         result => result,
     }
 }
@@ -158,9 +161,9 @@ fn wait_for_services(
         return Ok(());
     };
     if !left.is_zero() {
-        return Err(Condition::WaitingForTasks { shortage, left });
+        return Err(Condition::WaitingForTasks { shortage, left }.into());
     }
-    Err(stop_disruptions(plan, address, shortage))
+    Err(stop_disruptions(plan, address, shortage).into())
 }
 
 /// Stops all voluntary disruptions, because the one of `address` has harmed a service.
@@ -182,8 +185,8 @@ pub(super) fn stop_disruptions(
 pub(crate) fn finish_waves(plan: &mut PlanBuilder<'_>) {
     plan.blocked
         .retain(|blocked| !matches!(blocked.reason, Condition::ServiceHarmed(_)));
-    if let Err(condition) = plan.gate().check_not_stopped() {
-        return plan.wait(None, condition);
+    if let Err(refusal) = plan.gate().check_not_stopped() {
+        return plan.wait(None, refusal);
     }
     let is_idle = plan.steps.is_empty()
         && plan.facts.state.operations.is_empty()

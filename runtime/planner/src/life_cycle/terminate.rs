@@ -14,7 +14,7 @@ use crate::life_cycle::drain::drain_nodes;
 use crate::life_cycle::start::{is_in_setup, start_left};
 use crate::life_cycle::volume::{had_volume, is_rejoining, replace_lost_state};
 use crate::observation::members::NodeHealth;
-use crate::step::{Progress, StepResult};
+use crate::step::{Progress, Refusal, StepResult};
 
 /// Terminates a machine in the member's open operation.
 pub(crate) fn end_machine<'s>(
@@ -29,7 +29,10 @@ pub(crate) fn end_machine<'s>(
         .admit(Disruption::new(Harm::Terminate, cause, member).of_machine(machine))
     {
         // Its node has come back.
-        Err(Condition::Draining { .. }) => drain_nodes(plan, member, machine, cause).map(drop),
+        Err(Refusal {
+            condition: Condition::Draining { .. },
+            ..
+        }) => drain_nodes(plan, member, machine, cause).map(drop),
         permit => terminate(plan, permit?, why),
     }
 }
@@ -132,7 +135,10 @@ pub(super) fn replace_broken<'s>(
         && operation.is_none_or(|operation| operation.phase == Phase::Rebooted)
         && !matches!(
             plan.gate().check_disk(member, machine),
-            Err(Condition::DataKept { .. })
+            Err(Refusal {
+                condition: Condition::DataKept { .. },
+                ..
+            })
         )
     {
         replace(

@@ -52,7 +52,7 @@ pub(super) fn port_failure<'s>(
             let why = format!("port {port} answers only on other nodes");
             match facts.left(Timer::Silent, node.id.as_str(), policy.ports_timeout) {
                 left if left.is_zero() => Ok(Some(why)),
-                left => Err(Condition::HealthCheck { why, left }),
+                left => Err(Condition::HealthCheck { why, left }.into()),
             }
         }
     }

@@ -11,53 +11,25 @@ use crate::gate::{Cause, Disruption, Harm};
 use crate::life_cycle::demote::demote_worker;
 use crate::life_cycle::load_balancer::check_registered;
 use crate::life_cycle::reboot::reboot_now;
-use crate::step::{Progress, StepResult, refuse};
+use crate::step::{Progress, Refusal, StepResult, refuse};
 
-/// Reacts to the condition with which the step of a member has ended, and reports it.
+/// Reacts to the refusal with which the step of a member has ended, and reports it.
 pub(crate) fn finish_step<'s>(
     plan: &mut PlanBuilder<'s>,
     member: &MemberContext<'s>,
     result: StepResult,
 ) {
-    let result = result.or_else(|condition| resolve(plan, member, condition));
+    let result = result.or_else(|refusal| resolve(plan, member, refusal));
     plan.report(&member.address, result);
 }
 
 fn resolve<'s>(
     plan: &mut PlanBuilder<'s>,
     member: &MemberContext<'s>,
-    condition: Condition,
+    refusal: Refusal,
 ) -> StepResult {
     let (facts, address) = (plan.facts, &member.address);
-    if must_give_way(plan, member, &condition) {
-        let operation = plan.state_mut().operation(address)?;
-        operation.pending_termination.clear();
-        // Quorum recovery must know of a demotion that may still arrive.
-        if operation.phase != Phase::Demote {
-            operation.phase = Phase::Undo;
-        }
-        undo(plan, member)?;
-        return refuse(
-            (!matches!(condition, Condition::PromotedByHand { .. })).then_some(condition),
-        );
-    }
-    match &condition {
-        Condition::PromotedByHand { node } => Err(demote_worker(plan, node)?),
-        Condition::TransferringLeadership => {
-            let cause = match plan.pending_machine(member) {
-                Some(_) => Cause::Decided,
-                None => Cause::Update,
-            };
-            match plan
-                .gate()
-                .admit(Disruption::new(Harm::HandOver, cause, member))
-            {
-                Ok(permit) => Err(plan.hand_over(permit)?),
-                // The rollout may need this node.
-                Err(stuck @ Condition::RolloutStuck { .. }) => resolve(plan, member, stuck),
-                Err(condition) => Err(condition),
-            }
-        }
+    match &refusal.condition {
         Condition::DataKept { machine, owners } => {
             let machines = member
                 .observed
@@ -70,60 +42,53 @@ fn resolve<'s>(
                 reboot_now(plan, member)?;
                 return Err(Condition::DataAtRisk {
                     owners: owners.clone(),
-                });
+                }
+                .into());
             }
             plan.state_mut().keep_machine(machine, owners);
             give_up(plan, address);
-            Err(condition)
+            Err(refusal)
         }
-        _ => Err(condition),
+        condition if refusal.gives_way() && can_give_way(plan, member) => {
+            let operation = plan.state_mut().operation(address)?;
+            operation.pending_termination.clear();
+            // Quorum recovery must know of a demotion that may still arrive.
+            if operation.phase != Phase::Demote {
+                operation.phase = Phase::Undo;
+            }
+            undo(plan, member)?;
+            match condition {
+                // It describes another member, which the next plan demotes.
+                Condition::PromotedByHand { .. } => Ok(()),
+                _ => Err(refusal),
+            }
+        }
+        Condition::PromotedByHand { node } => Err(demote_worker(plan, node)?.into()),
+        Condition::TransferringLeadership => {
+            let cause = match plan.pending_machine(member) {
+                Some(_) => Cause::Decided,
+                None => Cause::Update,
+            };
+            match plan
+                .gate()
+                .admit(Disruption::new(Harm::HandOver, cause, member))
+            {
+                Ok(permit) => Err(plan.hand_over(permit)?.into()),
+                Err(refusal) => resolve(plan, member, refusal),
+            }
+        }
+        _ => Err(refusal),
     }
 }
 
-/// True if the member still serves, and `condition` does not end by itself within seconds.
-fn must_give_way<'s>(
-    plan: &PlanBuilder<'s>,
-    member: &MemberContext<'s>,
-    condition: &Condition,
-) -> bool {
+/// True if the member has an operation that it can take back, because it still serves.
+fn can_give_way<'s>(plan: &PlanBuilder<'s>, member: &MemberContext<'s>) -> bool {
     let (facts, address) = (plan.facts, &member.address);
     let Some(operation) = plan.next_state.operations.get(address) else {
         return false;
     };
     let is_voter = facts.is_manager(address) || member.group.role == Role::Stateful;
-    let is_lasting = match condition {
-        Condition::AnotherDisrupted { address: other } if is_voter => {
-            let is_ending = plan
-                .operation(other)
-                .is_some_and(|other| matches!(other.phase, Phase::Join | Phase::Undo))
-                && facts.spec.managers().contains(other)
-                && facts.observed.is_healthy(other);
-            !is_ending && facts.member(other).check_nodes_known().is_ok()
-        }
-        Condition::PromotedByHand { .. } => is_voter,
-        // The stop is committed first.
-        Condition::ServiceHarmed(_) => facts.state.guard.stopped.is_some(),
-        Condition::WouldLoseQuorum { .. }
-        | Condition::ServiceQuorum { .. }
-        | Condition::NeedsOutage
-        | Condition::RolloutStuck { .. }
-        | Condition::DataAtRisk { .. } => true,
-        Condition::ServiceWouldEnd { .. } => operation.is_update(),
-        Condition::ServiceBudget { .. } => {
-            operation.is_update()
-                && operation.availability.is_none()
-                && member
-                    .observed
-                    .live()
-                    .all(|machine| facts.check_deregistered(machine).is_ok())
-                && !plan
-                    .wave
-                    .iter()
-                    .any(|node| node.address.as_ref() == Some(address))
-        }
-        _ => false,
-    };
-    if !is_lasting {
+    if plan.has_step(address) {
         return false;
     }
     if plan.pending_machine(member).is_some() {
@@ -210,8 +175,8 @@ pub(crate) fn give_up(plan: &mut PlanBuilder<'_>, address: &Address) {
         if is_gone || plan.has_step(address) {
             break;
         }
-        if let Err(condition) = restore_availability(plan, address, node) {
-            return plan.wait(Some(address), condition);
+        if let Err(refusal) = restore_availability(plan, address, node) {
+            return plan.wait(Some(address), refusal);
         }
     }
     plan.end(address);

@@ -44,7 +44,7 @@ pub(super) fn prepare_volume<'s>(
                 .map(Progress::sent);
         }
         if !has_volume {
-            return Err(outcome_unknown("create volume", left));
+            return Err(outcome_unknown("create volume", left).into());
         }
         // It may have created a machine already, which gets the former volume. The order
         // follows.
@@ -65,7 +65,7 @@ pub(super) fn prepare_volume<'s>(
                     // Other members do not wait until an operator decides.
                     plan.end(address);
                 }
-                return Err(context.volume_deleted());
+                return Err(context.volume_deleted().into());
             }
             if remove_nodes(plan, context)?.is_sent() {
                 return Ok(Progress::Sent);
@@ -83,7 +83,7 @@ pub(super) fn prepare_volume<'s>(
         (None, None) => is_replaced && volume.ownership.generation < operation.generation,
     };
     if is_former && !is_replaced {
-        return Err(former_volume(volume));
+        return Err(former_volume(volume).into());
     }
     let is_new_node = is_former || plan.is_approved(&Approval::Rejoin(address.clone()));
     if (is_new_node && remove_nodes(plan, context)?.is_sent())
@@ -274,7 +274,8 @@ fn remove_nodes<'s>(
         return unrecorded.map_or(Ok(Progress::Done), |node| {
             Err(Condition::NodeStillReady {
                 node: node.id.clone(),
-            })
+            }
+            .into())
         });
     };
     let gone: Option<&&Node> = nodes.iter().find(|node| member.observed.is_gone(node));
@@ -317,7 +318,7 @@ pub(super) fn replace_lost_state<'s>(
     let is_approved = (may_rejoin && plan.is_approved(&Approval::Rejoin(address.clone())))
         || plan.gets_other_volume(address);
     if !is_approved {
-        return Err(loss);
+        return Err(loss.into());
     }
     replace(
         plan,

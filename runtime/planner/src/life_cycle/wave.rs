@@ -43,7 +43,7 @@ use crate::life_cycle::undo::{finish_step, restore_availability};
 use crate::observation::saturating_count;
 use crate::reconcile_state::timers::Timer;
 use crate::repair;
-use crate::step::{Progress, StepResult};
+use crate::step::{Progress, Refusal, StepResult};
 
 /// Slot of a wave with its machines that are not terminated.
 struct WaveSlot<'s> {
@@ -354,7 +354,8 @@ fn advance_successor<'s>(
         }
         (MachineState::Running, Some(node)) if node.is_unknown() => Err(Condition::NodeUnknown {
             node: node.id.clone(),
-        }),
+        }
+        .into()),
         (MachineState::Pending, _) if start_left(facts, member, machine).is_zero() => Ok(
             Successor::Failed(start_timed_out(facts, member, "not started")),
         ),
@@ -362,7 +363,7 @@ fn advance_successor<'s>(
             facts.check_election()?;
             Ok(Successor::Failed(why_not_joined(facts, member, machine)))
         }
-        (MachineState::Running, _) => Err(start_condition(facts, member, machine)),
+        (MachineState::Running, _) => Err(start_condition(facts, member, machine).into()),
         (MachineState::Stopped, _) => {
             let action = Action::StartMachine {
                 machine: machine.id.clone(),
@@ -374,7 +375,10 @@ fn advance_successor<'s>(
             )?;
             Ok(Successor::Requested)
         }
-        _ => repair::check_running(machine).map(|()| Successor::Requested),
+        _ => {
+            repair::check_running(machine)?;
+            Ok(Successor::Requested)
+        }
     }
 }
 
@@ -420,7 +424,7 @@ fn request_successor<'s>(
     let request = spec.and_then(|spec| facts.request(&spec.revision, address, wave.generation));
     let Some(request) = request else {
         plan.state_mut().set_wave_phase(&wave.group, Phase::Undo);
-        return Err(Condition::CannotReproduce);
+        return Err(Condition::CannotReproduce.into());
     };
     send_creation(
         plan,
@@ -489,10 +493,9 @@ fn drain_wave<'s>(
                 is_empty = false;
                 continue;
             }
-            Err(condition) => Err(condition),
+            Err(refusal) => Err(refusal),
         };
-        if let Err(Condition::DataAtRisk { .. } | Condition::DataKept { .. }) = result {
-            // The data is newer than the wave.
+        if result.as_ref().is_err_and(Refusal::gives_way) {
             plan.state_mut().set_wave_phase(&wave.group, Phase::Undo);
             return Ok(());
         }
@@ -545,14 +548,17 @@ fn empty_slot<'s>(plan: &mut PlanBuilder<'s>, slot: &WaveSlot<'s>) -> StepResult
     }
     facts.check_deregistered(former)?;
     match drain_nodes(plan, member, former, Cause::Update) {
-        Err(Condition::ServiceBudget { shortage, budget }) => {
+        Err(Refusal {
+            condition: Condition::ServiceBudget { shortage, budget },
+            ..
+        }) => {
             let limit = member
                 .group
                 .drain_timeout
                 .saturating_add(member.group.service_timeout);
             match facts.operation_left(&member.address, limit) {
-                Duration::ZERO => Err(stop_disruptions(plan, &member.address, shortage)),
-                _ => Err(Condition::ServiceBudget { shortage, budget }),
+                Duration::ZERO => Err(stop_disruptions(plan, &member.address, shortage).into()),
+                _ => Err(Condition::ServiceBudget { shortage, budget }.into()),
             }
         }
         result => result,
@@ -585,7 +591,7 @@ fn finish_wave<'s>(
                 // Only the wave tells the next leader that a creation may still arrive.
                 match facts.check_creation_is_known(address, wave.generation) {
                     Ok(()) => plan.state_mut().end(address),
-                    Err(condition) => plan.wait(Some(address), condition),
+                    Err(refusal) => plan.wait(Some(address), refusal),
                 }
             }
             None if !facts.spec.contains(address) => {}
@@ -690,7 +696,7 @@ pub(super) fn check_wave_is_final<'s>(facts: &'s Facts<'s>, address: &Address) -
     match facts.state.wave_of(address).map(|wave| wave.phase) {
         None | Some(Phase::Terminate) => Ok(()),
         Some(Phase::Undo) if is_settled => Ok(()),
-        Some(_) => Err(Condition::LateRequest { left }),
+        Some(_) => Err(Condition::LateRequest { left }.into()),
     }
 }
 
@@ -704,6 +710,6 @@ fn check_settled<'s>(facts: &'s Facts<'s>, slots: &[WaveSlot<'s>]) -> StepResult
         .fold(facts.settle_left(), Duration::max)
     {
         Duration::ZERO => Ok(()),
-        left => Err(Condition::LateRequest { left }),
+        left => Err(Condition::LateRequest { left }.into()),
     }
 }

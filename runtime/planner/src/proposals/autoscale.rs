@@ -27,6 +27,7 @@ use crate::scheduling::budget::ServiceHealth;
 use crate::scheduling::data::gaps_fit;
 use crate::scheduling::packing::{Demand, Load, Room, Template, can_spread};
 use crate::scheduling::placement::unmet_on_new_node;
+use crate::step::Refusal;
 
 /// Time for which a task waits before a group grows for it. `docker stack deploy` creates its
 /// services one after another, and all of them should get their machines in one step.
@@ -52,9 +53,12 @@ pub(crate) fn scale_for_tasks<'s>(plan: &mut PlanBuilder<'s>) -> bool {
     }
     match facts.services() {
         Ok(_) => {}
-        Err(Condition::TasksUnknown { why: None }) => return false,
+        Err(Refusal {
+            condition: Condition::TasksUnknown { why: None },
+            ..
+        }) => return false,
         Err(unknown) => {
-            hold(plan, groups[0].0, unknown.to_string());
+            hold(plan, groups[0].0, unknown.condition.to_string());
             return false;
         }
     }
@@ -250,7 +254,8 @@ fn shrink<'s>(
         }
         let member = facts.member(address);
         let removal = Disruption::new(Harm::Begin, Cause::Removal, &member);
-        if let Some(why) = why_kept.or_else(|| Some(plan.gate().admit(removal).err()?.to_string()))
+        if let Some(why) =
+            why_kept.or_else(|| Some(plan.gate().admit(removal).err()?.condition.to_string()))
         {
             obstacle.get_or_insert(format!("{address} is not needed, but stays: {why}"));
             continue;

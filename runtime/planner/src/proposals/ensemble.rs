@@ -215,7 +215,7 @@ fn start_joining<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) -> 
             && plan.restore_order(&member.address).is_none()
             && others_have_data(plan, member)
     }) {
-        return Err(former_volume(volume));
+        return Err(former_volume(volume).into());
     }
     // A repair from before its removal may still create a machine, which would get the former
     // volume.

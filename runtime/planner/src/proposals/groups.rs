@@ -14,7 +14,7 @@ use crate::life_cycle::plan_member;
 use crate::life_cycle::undo::finish_step;
 use crate::life_cycle::wave::continue_wave;
 use crate::observation::saturating_count;
-use crate::step::StepResult;
+use crate::step::{Refusal, StepResult};
 
 /// Plans the next step of each member. Open operations come first, and of those the ones
 /// without a machine: the gate must know whether they are held up.
@@ -59,8 +59,8 @@ pub(crate) fn update_managers<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSp
     outdated.retain(|member| plan.gate().check_not_paused(&member.address).is_ok());
     outdated.retain(|member| match plan.gate().check_update_is_due(member) {
         Ok(()) => true,
-        Err(condition) => {
-            plan.wait(Some(&member.address), condition);
+        Err(refusal) => {
+            plan.wait(Some(&member.address), refusal);
             false
         }
     });
@@ -115,15 +115,15 @@ pub(crate) fn update_members<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSpe
 fn start_updates<'s>(plan: &mut PlanBuilder<'s>, outdated: &[MemberContext<'s>]) {
     let reported = plan.blocked.len();
     for member in outdated {
-        let Err(condition) = start_update(plan, member) else {
+        let Err(refusal) = start_update(plan, member) else {
             continue;
         };
-        let is_own = concerns_one_member(&condition);
+        let lets_next_go = refusal.lets_next_go;
         // The member has reported its pause itself.
-        if !matches!(condition, Condition::MemberPaused { .. }) {
-            plan.wait(Some(&member.address), condition);
+        if !matches!(refusal.condition, Condition::MemberPaused { .. }) {
+            plan.wait(Some(&member.address), refusal);
         }
-        if !is_own {
+        if !lets_next_go {
             break;
         }
     }
@@ -250,7 +250,13 @@ fn update_slots<'s>(
     let mut window = Ok(());
     outdated.retain(|slot| {
         window = plan.gate().check_update_is_due(slot);
-        !matches!(window, Err(Condition::OutsideWindow { .. }))
+        !matches!(
+            window,
+            Err(Refusal {
+                condition: Condition::OutsideWindow { .. },
+                ..
+            })
+        )
     });
     if outdated.is_empty() {
         return window;
@@ -259,7 +265,8 @@ fn update_slots<'s>(
         // A replaced machine could not be created again before that.
         return Err(Condition::WaitingForRemoval {
             surplus: surplus.clone(),
-        });
+        }
+        .into());
     }
 
     let (ordinary, mut others): (Vec<_>, Vec<_>) =
@@ -357,17 +364,6 @@ fn may_create_slot<'s>(plan: &PlanBuilder<'s>, member: &MemberContext<'s>) -> St
     }
 }
 
-/// True if the gate may admit another member of the group although it has refused one for this.
-const fn concerns_one_member(condition: &Condition) -> bool {
-    !matches!(condition, Condition::ServiceHarmed(_))
-        && (condition.needs_action()
-            || condition.is_postponed()
-            || matches!(
-                condition,
-                Condition::ServiceBudget { .. } | Condition::RolloutRunning { .. }
-            ))
-}
-
 /// True if a wave can update this healthy slot. Others need an operation of their own, which
 /// records more.
 fn fits_wave<'s>(plan: &PlanBuilder<'s>, member: &MemberContext<'s>) -> bool {
@@ -398,12 +394,16 @@ fn start_wave<'s>(
             .and_then(|permit| plan.begin(permit))
         {
             Ok(()) => chosen.push(slot),
-            Err(Condition::Budget { .. }) if !chosen.is_empty() => break,
-            Err(condition @ Condition::Budget { .. }) => return Err(condition),
-            Err(condition) => {
-                let is_own = concerns_one_member(&condition);
-                plan.wait(Some(&slot.address), condition);
-                if !is_own {
+            Err(refusal) if matches!(refusal.condition, Condition::Budget { .. }) => {
+                if chosen.is_empty() {
+                    return Err(refusal);
+                }
+                break;
+            }
+            Err(refusal) => {
+                let lets_next_go = refusal.lets_next_go;
+                plan.wait(Some(&slot.address), refusal);
+                if !lets_next_go {
                     break;
                 }
             }

@@ -70,7 +70,7 @@ pub(crate) fn remove_workers(plan: &mut PlanBuilder<'_>) {
 
     for worker in &workers {
         let result = remove(plan, worker);
-        let is_full = result == Err(Condition::TooManyOperations);
+        let is_full = result == Err(Condition::TooManyOperations.into());
         finish_step(plan, worker, result);
         if is_full {
             break;
@@ -95,7 +95,7 @@ fn end_unused_operations(plan: &mut PlanBuilder<'_>) {
             match result {
                 Ok(()) if facts.reconcile_state.is_unconfirmed(address) => {}
                 Ok(()) => plan.state_mut().end(address),
-                Err(condition) => plan.wait(Some(address), condition),
+                Err(refusal) => plan.wait(Some(address), refusal),
             }
         }
     }
@@ -108,9 +108,9 @@ fn end_unused_operations(plan: &mut PlanBuilder<'_>) {
             if plan.next_state.operations.contains_key(&address) {
                 continue;
             }
-            if let Err(condition) = facts.check_creation_is_known(&address, batch.generation) {
+            if let Err(refusal) = facts.check_creation_is_known(&address, batch.generation) {
                 if plan.blocked.len() < MAX_REPORTED_SLOTS {
-                    plan.wait(Some(&address), condition);
+                    plan.wait(Some(&address), refusal);
                 }
             } else {
                 plan.state_mut().end(&address);
@@ -166,7 +166,8 @@ fn remove<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) -> StepRes
         Some(voter) if operation.is_some() || !has_machine || voter.state == NodeState::Down => {
             return Err(Condition::PromotedByHand {
                 node: voter.id.clone(),
-            });
+            }
+            .into());
         }
         _ => {}
     }

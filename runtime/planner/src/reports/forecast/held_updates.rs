@@ -1,6 +1,6 @@
 //! Questions of the forecast to the gate: which updates cannot begin now, and why.
 
-use kit_model::{Address, BlockedCondition, ClusterState, Condition, GroupSpec, Policy, Role};
+use kit_model::{Address, BlockedCondition, ClusterState, GroupSpec, Policy, Role};
 
 use crate::builder::{MAX_REPORTED_SLOTS, PlanBuilder};
 use crate::facts::Facts;
@@ -8,8 +8,10 @@ use crate::gate::{Cause, Disruption, Harm};
 use crate::observation::members::{ObservedState, Specs};
 use crate::proposals::groups::outdated_members;
 use crate::reconcile_state::ReconcileState;
+use crate::step::Verdict;
 
-/// Returns the first lasting refusal for the outdated members of each group.
+/// Returns the first refusal that may outlast the command, for the outdated members of each group.
+/// What needs a person has its own lines in the forecast.
 pub(crate) fn held_updates(
     specs: &Specs,
     observed: &ObservedState<'_>,
@@ -25,8 +27,9 @@ pub(crate) fn held_updates(
         let outdated = outdated_members(&plan, group);
         outdated.iter().take(MAX_REPORTED_SLOTS).find_map(|member| {
             let begin = Disruption::new(Harm::Begin, Cause::Update, member);
-            Some(BlockedCondition {
-                reason: plan.gate().admit(begin).err().filter(is_lasting)?,
+            let refusal = plan.gate().admit(begin).err()?;
+            (refusal.verdict == Verdict::GiveWay).then(|| BlockedCondition {
+                reason: refusal.condition,
                 address: Some(member.address.clone()),
             })
         })
@@ -49,21 +52,4 @@ fn is_comparable<'s>(facts: &'s Facts<'s>, group: &GroupSpec) -> bool {
     (group.role != Role::Manager
         || (group.count > 1 && facts.observed.removed_voters().count() == 0))
         && group.addresses().all(is_known)
-}
-
-/// True for a refusal that may outlast the command. The forecast has its own lines for services and
-/// data, and `apply` creates missing resources before it commits.
-const fn is_lasting(condition: &Condition) -> bool {
-    matches!(
-        condition,
-        Condition::WouldLoseQuorum { .. }
-            | Condition::ServiceQuorum { .. }
-            | Condition::StaleVoter { .. }
-            | Condition::AnotherDisrupted { .. }
-            | Condition::Budget { .. }
-            | Condition::OutsideWindow { .. }
-            | Condition::MemberPaused { .. }
-            | Condition::RolloutRunning { .. }
-            | Condition::RolloutStuck { .. }
-    )
 }
