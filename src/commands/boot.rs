@@ -73,7 +73,7 @@ pub(crate) struct Boot {
     #[arg(long, hide = true, group = "mode")]
     restore: bool,
 
-    /// Run the stateful service of this machine and report its health
+    /// Run the ensemble of this machine and report its health
     #[arg(long, hide = true, group = "mode")]
     service: bool,
 

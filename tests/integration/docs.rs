@@ -39,7 +39,7 @@ fn pull_requests() {
 }
 
 #[test]
-fn stateful_services() {
+fn ensembles() {
     run("docs/stateful.md", "sim", &[]);
 }
 

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use kit_graph::{SecretText, Secrets, Value};
 use kit_model::{
-    Address, BootReport, ClusterUid, Generation, Nonce, ServiceOrders, Ticket, Timestamp,
+    Address, BootReport, ClusterUid, EnsembleOrders, Generation, Nonce, Ticket, Timestamp,
 };
 use kit_system::event_log::EventRecord;
 use serde::de::DeserializeOwned;
@@ -119,8 +119,8 @@ pub enum Answer {
     /// The report was stored.
     #[serde(rename = "heard")]
     Stored {},
-    /// Orders for the machine of a stateful service, as the answer to its report.
-    Orders { orders: Box<ServiceOrders> },
+    /// Orders for the machine of an ensemble, as the answer to its report.
+    Orders { orders: Box<EnsembleOrders> },
     /// The group's `health` script, while an update waits for its result on this machine.
     Health { script: Value },
     /// Events of this manager, the oldest first.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Address, ClusterUid, Generation, JoinCredentials, Maintenance, NodeId, RevisionId,
-    ServiceMember, ServiceScripts, SwarmPin,
+    Address, ClusterUid, EnsembleMember, EnsembleScripts, Generation, JoinCredentials, Maintenance,
+    NodeId, RevisionId, SwarmPin,
 };
 
 /// Boot document. It has no time and no leader address, so every controller renders the same bytes.
@@ -42,7 +42,7 @@ pub struct BootDocument {
     /// The first numbers of the version of Docker that it installs, such as `26.1`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub docker_version: Option<String>,
-    /// Directory where the volume of a stateful service is mounted. `None` for Docker's data
+    /// Directory where the volume of an ensemble is mounted. `None` for Docker's data
     /// directory. Kit leaves Docker alone on these machines.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<String>,
@@ -113,8 +113,9 @@ pub enum BootReport {
     Refused(String),
     /// Docker fails at every start, with its last log lines. Damaged Swarm state is one cause.
     DockerFails(String),
-    /// State of its stateful service.
-    Service(ServiceReport),
+    /// State of its ensemble.
+    #[serde(rename = "service")]
+    Ensemble(EnsembleReport),
     /// The provider recommends replacing this spot instance, because it may reclaim it soon.
     Rebalance(Generation),
     /// Stage of the boot of the machine with this generation. It is only shown, and changes no
@@ -139,26 +140,26 @@ pub enum BootStage {
     Failed(String),
 }
 
-/// Report of a machine about its stateful service.
+/// Report of a machine about its ensemble.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServiceReport {
+pub struct EnsembleReport {
     /// Generation of the machine.
     pub generation: Generation,
-    /// Reason why the service is not healthy, or has not joined completely. `None` if it is
+    /// Reason why the server is not healthy, or has not joined completely. `None` if it is
     /// healthy.
     pub failure: Option<String>,
-    /// Member that this machine removed last from the service, and the generation with which it had
+    /// Member that this machine removed last from the ensemble, and the generation with which it had
     /// joined.
     pub removed: Option<(Address, Generation)>,
 }
 
-/// Orders of the Swarm leader for the machine of a stateful service, as the answer to its report.
+/// Orders of the Swarm leader for the machine of an ensemble, as the answer to its report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServiceOrders {
-    /// The members of the service, and what this machine does with them.
+pub struct EnsembleOrders {
+    /// The members of the ensemble, and what this machine does with them.
     pub membership: Membership,
     /// Scripts of the committed revision.
-    pub scripts: ServiceScripts,
+    pub scripts: EnsembleScripts,
     /// IP addresses of the managers, for the next reports.
     pub managers: Vec<IpAddr>,
     /// Certificates of these managers. The machine accepts orders from no others.
@@ -168,17 +169,17 @@ pub struct ServiceOrders {
     pub authorized_keys: Vec<String>,
 }
 
-/// Members of a stateful service, as one of its machines needs them.
+/// Members of an ensemble, as one of its machines needs them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
     /// IP address of this member.
     pub ip: IpAddr,
     /// IDs and IP addresses of all present members, and of this one.
     pub members: BTreeMap<String, IpAddr>,
-    /// True if this member belongs to the service. Otherwise it has to join.
+    /// True if this member belongs to the ensemble. Otherwise it has to join.
     pub is_member: bool,
-    /// Member that this machine must remove from the service.
-    pub remove: Option<(Address, ServiceMember)>,
+    /// Member that this machine must remove from the ensemble.
+    pub remove: Option<(Address, EnsembleMember)>,
 }
 
 impl Membership {

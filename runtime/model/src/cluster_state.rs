@@ -103,10 +103,11 @@ pub struct ClusterState {
     /// Approvals of operators.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub approvals: BTreeSet<Approval>,
-    /// Members of each stateful service by ID. A member that is not here has to join the service
+    /// Members of each ensemble by ID. A member that is not here has to join the ensemble
     /// first.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub services: BTreeMap<String, BTreeMap<String, ServiceMember>>,
+    #[serde(rename = "services")]
+    pub ensembles: BTreeMap<String, BTreeMap<String, EnsembleMember>>,
     /// Current counts of the groups with a range.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub scaling: BTreeMap<String, Scaling>,
@@ -150,28 +151,28 @@ impl VoterRecord {
     }
 }
 
-/// Member of a stateful service.
+/// Member of an ensemble.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServiceMember {
+pub struct EnsembleMember {
     /// Its IP address.
     pub ip: IpAddr,
     /// Generation with which it joined. It has another one when it joins again.
     pub since: Generation,
     /// Progress.
-    pub stage: ServiceStage,
-    /// Order to remove it from the service: the IP address of the member that does it. No other
+    pub stage: EnsembleStage,
+    /// Order to remove it from the ensemble: the IP address of the member that does it. No other
     /// member's report counts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub removed_by: Option<IpAddr>,
 }
 
-/// Progress of a member of a stateful service.
+/// Progress of a member of an ensemble.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum ServiceStage {
-    /// One of the first members, which start the service together. It was never healthy.
+pub enum EnsembleStage {
+    /// One of the first members, which start the ensemble together. It was never healthy.
     First,
-    /// It joins the running service, because it is new or its data is lost.
+    /// It joins the running ensemble, because it is new or its data is lost.
     Joining,
     /// It was healthy, so its volume has data.
     Joined,

@@ -62,15 +62,15 @@ pub use action::{
 pub use autoscale::{Autoscale, HOOK_TIMEOUT, Hook, HookRun, Scaling};
 pub use backup_schedule::BackupSchedule;
 pub use boot::{
-    BootDisk, BootDocument, BootReport, BootStage, DataDisk, ManagerState, Membership,
-    NewNodeReason, ServiceOrders, ServiceReport,
+    BootDisk, BootDocument, BootReport, BootStage, DataDisk, EnsembleOrders, EnsembleReport,
+    ManagerState, Membership, NewNodeReason,
 };
 pub use capabilities::{
     Console, HostPlan, Hosts, MonthlyCost, NewHost, Permissions, SecretStore, Snapshots, StepLog,
 };
 pub use cluster_state::{
-    Approval, ClusterState, Commit, Failures, LAYOUT_FORMAT, LeaseHolder, LeaseState,
-    MAX_STATE_BYTES, SEALED_FORMAT, STATE_FORMAT, ServiceMember, ServiceStage, StateError,
+    Approval, ClusterState, Commit, EnsembleMember, EnsembleStage, Failures, LAYOUT_FORMAT,
+    LeaseHolder, LeaseState, MAX_STATE_BYTES, SEALED_FORMAT, STATE_FORMAT, StateError,
     StoppedUpdate, Versioned, VolumeSource, VoterRecord,
 };
 pub use codes::condition_pages;
@@ -114,8 +114,8 @@ pub use resources::Resources;
 pub use service_guard::{Consent, ServiceGuard, ServiceHarm, ServiceShortage};
 pub use slots::SkippedSlots;
 pub use spec::{
-    Amount, DOCKER_POOL, GroupSpec, MemberSpec, NodeSettings, ResourceSpec, Role, SERVICE_TIMEOUT,
-    ServiceScripts, ServiceSpec, SnapshotPolicy, Spec, SpecError, VolumeSpec, can_change,
+    Amount, DOCKER_POOL, EnsembleScripts, EnsembleSpec, GroupSpec, MemberSpec, NodeSettings,
+    ResourceSpec, Role, SERVICE_TIMEOUT, SnapshotPolicy, Spec, SpecError, VolumeSpec, can_change,
     changes_in_place, credentials_of, overlap,
 };
 pub use store::{CommitResult, StateVersion, StoreError};

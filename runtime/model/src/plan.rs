@@ -175,8 +175,9 @@ pub enum Condition {
     },
     #[display("the Swarm would lose its quorum: {healthy} managers left, {needed} needed")]
     WouldLoseQuorum { healthy: u32, needed: u32 },
-    #[display("its service would have no quorum: {healthy} members left, {needed} needed")]
-    ServiceQuorum { healthy: u32, needed: u32 },
+    #[display("its ensemble would have no quorum: {healthy} members left, {needed} needed")]
+    #[serde(rename = "service-quorum")]
+    EnsembleQuorum { healthy: u32, needed: u32 },
     #[serde(rename = "phantom")]
     #[display(
         "two voting nodes have the same IP address; demoting {} first",
@@ -274,10 +275,11 @@ pub enum Condition {
     #[display("the cluster state is damaged: {why}")]
     StoreCorrupt { why: String },
     #[display("{}", match grace_left {
-        Some(left) => format!("service is not healthy: {why}; repair starts in {}", short_duration(*left)),
-        None => format!("service is not healthy yet: {why}"),
+        Some(left) => format!("ensemble member is not healthy: {why}; repair starts in {}", short_duration(*left)),
+        None => format!("ensemble member is not healthy yet: {why}"),
     })]
-    ServiceDown {
+    #[serde(rename = "service-down")]
+    EnsembleMemberDown {
         why: String,
         /// `None` while a new member starts.
         #[serde(rename = "grace_left_ms", with = "serde_millis::option")]
@@ -285,13 +287,15 @@ pub enum Condition {
     },
     /// The service on a new machine has not become healthy in the time that a machine may need to
     /// join.
-    #[display("service on this new machine does not become healthy: {why}")]
-    ServiceNotStarted { why: String },
+    #[display("ensemble member on this new machine does not become healthy: {why}")]
+    #[serde(rename = "service-not-started")]
+    EnsembleMemberNotStarted { why: String },
     #[display("{}", match by {
-        Some(by) => format!("leaving the service: {by} removes it"),
-        None => "leaves the service once all members that stay are healthy and not paused".to_owned(),
+        Some(by) => format!("leaving the ensemble: {by} removes it"),
+        None => "leaves the ensemble once all members that stay are healthy and not paused".to_owned(),
     })]
-    LeavingService {
+    #[serde(rename = "leaving-service")]
+    LeavingEnsemble {
         /// Member that removes it, once all members that stay are healthy.
         by: Option<Address>,
     },
@@ -639,7 +643,7 @@ impl Condition {
             Self::Rebooting { .. } => ("KIT7028", Other),
             Self::Stabilizing { .. } => ("KIT7029", Routine),
             Self::OutcomeUnknown { .. } | Self::LateRequest { .. } => ("KIT7030", Other),
-            Self::WouldLoseQuorum { .. } | Self::ServiceQuorum { .. } => ("KIT7031", Routine),
+            Self::WouldLoseQuorum { .. } | Self::EnsembleQuorum { .. } => ("KIT7031", Routine),
             Self::StaleVoter { .. } => ("KIT7032", Other),
             Self::AnotherDisrupted { .. } | Self::NextAfter { .. } => ("KIT7033", Routine),
             Self::Budget { .. } => ("KIT7034", Routine),
@@ -693,12 +697,12 @@ impl Condition {
             Self::ServiceHarmed(_) => ("KIT7092", NeedsAction),
             Self::ServiceWouldEnd { .. } => ("KIT7093", NeedsAction),
             Self::DataAtRisk { .. } | Self::DataKept { .. } => ("KIT7096", NeedsAction),
-            Self::ServiceDown {
+            Self::EnsembleMemberDown {
                 grace_left: None, ..
             } => ("KIT7058", Routine),
-            Self::ServiceDown { .. } => ("KIT7058", Other),
-            Self::LeavingService { .. } => ("KIT7059", Routine),
-            Self::ServiceNotStarted { .. } => ("KIT7060", NeedsAction),
+            Self::EnsembleMemberDown { .. } => ("KIT7058", Other),
+            Self::LeavingEnsemble { .. } => ("KIT7059", Routine),
+            Self::EnsembleMemberNotStarted { .. } => ("KIT7060", NeedsAction),
             Self::AutoscalingOnHold { .. } | Self::NoRoom { .. } => ("KIT7062", Autoscaling),
             Self::LeavingLoadBalancer { .. }
             | Self::JoiningLoadBalancer { .. }

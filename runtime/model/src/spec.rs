@@ -100,7 +100,7 @@ pub enum Role {
     Worker,
     /// Machines outside of the Swarm.
     Plain,
-    /// Machines outside of the Swarm that run a stateful service, such as etcd.
+    /// Machines outside of the Swarm that run an ensemble, such as etcd.
     Stateful,
 }
 
@@ -151,8 +151,8 @@ pub struct GroupSpec {
     pub nodes: BTreeMap<Address, NodeSettings>,
     pub window: Option<Arc<MaintenanceWindow>>,
     pub readiness: Option<crate::Readiness>,
-    /// Service of a stateful group.
-    pub service: Option<Arc<ServiceSpec>>,
+    /// Ensemble of a stateful group.
+    pub ensemble: Option<Arc<EnsembleSpec>>,
     /// Bounds and hook of a group with a range.
     pub autoscale: Option<Arc<Autoscale>>,
     /// See [`crate::BootDocument::docker_version`].
@@ -170,39 +170,39 @@ pub struct NodeSettings {
     pub data_path_ip: Option<IpAddr>,
 }
 
-/// Stateful service of a group. Its members know each other, and each keeps its data on its own
+/// Ensemble of a group. Its members know each other, and each keeps its data on its own
 /// volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ServiceSpec {
+pub struct EnsembleSpec {
     /// Directory where each member's volume is mounted.
     pub data: String,
-    pub scripts: ServiceScripts,
+    pub scripts: EnsembleScripts,
 }
 
-/// Scripts of a stateful service by name. The machines of its members run them.
+/// Scripts of an ensemble by name. The machines of its members run them.
 ///
 /// | name | content |
 /// | --- | --- |
-/// | `run` | runs the service |
-/// | `health` | succeeds if the service of this member is healthy |
-/// | `join` | adds this member to the running service, before its first start |
+/// | `run` | runs the server |
+/// | `health` | succeeds if the server of this member is healthy |
+/// | `join` | adds this member to the running ensemble, before its first start |
 /// | `promote` | makes a new member a full one, after its first start |
-/// | `remove` | removes another member from the running service |
+/// | `remove` | removes another member from the running ensemble |
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct ServiceScripts(Properties);
+pub struct EnsembleScripts(Properties);
 
-impl ServiceScripts {
-    /// Names of the scripts that a service can have.
+impl EnsembleScripts {
+    /// Names of the scripts that an ensemble can have.
     pub const NAMES: [&str; 5] = ["run", "health", "join", "promote", "remove"];
 
-    /// Returns a script, if the service has it.
+    /// Returns a script, if the ensemble has it.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Script> {
         self.0.get(name)?.as_script()
     }
 
-    /// True if the service can get new members while it runs.
+    /// True if the ensemble can get new members while it runs.
     #[must_use]
     pub fn can_grow(&self) -> bool {
         self.get("join").is_some() || self.get("promote").is_some()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Address, Container, Generation, NodeId, Resources, ServiceReport, SwarmService, TrafficReport,
+    Address, Container, EnsembleReport, Generation, NodeId, Resources, SwarmService, TrafficReport,
     Workload,
 };
 
@@ -43,9 +43,10 @@ impl Leadership {
 pub struct SwarmView {
     /// All nodes, in order of ID. One address may have two: a stale voter counts as a voter.
     pub nodes: Vec<Node>,
-    /// Reports of the machines of stateful services to the leader, in this minute.
+    /// Reports of the machines of ensembles to the leader, in this minute.
     #[serde(default)]
-    pub services: BTreeMap<Address, ServiceReport>,
+    #[serde(rename = "services")]
+    pub ensembles: BTreeMap<Address, EnsembleReport>,
     /// Services of the Swarm with their tasks.
     #[serde(default)]
     pub workload: Workload,

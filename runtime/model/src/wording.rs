@@ -68,7 +68,7 @@ impl Condition {
                 has_snapshots: true,
             } => "It can be restored from its last snapshot",
             Self::VolumeDeleted { .. } => &format!(
-                "{}; managers, and members of a service that can join again, get their data from the others",
+                "{}; managers, and members of an ensemble that can join again, get their data from the others",
                 wording.choose(
                     "Its replacement starts with an empty volume",
                     "It can join as a new node"

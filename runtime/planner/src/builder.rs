@@ -123,12 +123,12 @@ impl<'s> PlanBuilder<'s> {
             .facts
             .observed
             .member(address)
-            .service
+            .ensemble
             .filter(|_| hides_failure);
         if let Some(why) = service.and_then(|service| service.failure.clone()) {
             self.wait(
                 Some(address),
-                Condition::ServiceDown {
+                Condition::EnsembleMemberDown {
                     why,
                     grace_left: None,
                 },

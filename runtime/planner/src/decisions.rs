@@ -8,14 +8,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_model::{
-    Address, Approval, Generation, GroupSpec, Machine, MachineState, Node, Operation,
-    OperationKind, Phase, ServiceMember, Step, Volume, VolumeSource,
+    Address, Approval, EnsembleMember, Generation, GroupSpec, Machine, MachineState, Node,
+    Operation, OperationKind, Phase, Step, Volume, VolumeSource,
 };
 
 use crate::decisions::state_update::StateUpdate;
 use crate::facts::Facts;
 use crate::facts::member::{MemberContext, is_former};
-use crate::observation::quorum::service_address;
+use crate::observation::quorum::ensemble_address;
 
 /// The decisions of a plan so far. The builder owns them, and lends them only for reading.
 pub(crate) struct Decisions<'s> {
@@ -107,24 +107,27 @@ impl<'s> Decisions<'s> {
     }
 
     /// Returns the members of a group's service in the next cluster state.
-    pub(crate) fn members_of(&self, group: &GroupSpec) -> Option<&BTreeMap<String, ServiceMember>> {
-        self.next_state.services.get(&group.name)
+    pub(crate) fn members_of(
+        &self,
+        group: &GroupSpec,
+    ) -> Option<&BTreeMap<String, EnsembleMember>> {
+        self.next_state.ensembles.get(&group.name)
     }
 
     /// Returns the record of a member in its service.
-    pub(crate) fn service_member(&self, member: &MemberContext<'s>) -> Option<ServiceMember> {
+    pub(crate) fn ensemble_member(&self, member: &MemberContext<'s>) -> Option<EnsembleMember> {
         self.members_of(member.group)?
             .get(member.address.within_group()?)
             .copied()
     }
 
     /// Returns the other members of a member's service.
-    pub(crate) fn service_peers(
+    pub(crate) fn ensemble_peers(
         &self,
         member: &MemberContext<'s>,
-    ) -> impl Iterator<Item = (Address, ServiceMember)> {
+    ) -> impl Iterator<Item = (Address, EnsembleMember)> {
         let all = self.members_of(member.group).into_iter().flatten();
-        all.map(|(id, peer)| (service_address(member.group, id), *peer))
+        all.map(|(id, peer)| (ensemble_address(member.group, id), *peer))
             .filter(|(address, _)| *address != member.address)
     }
 

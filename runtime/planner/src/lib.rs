@@ -40,7 +40,7 @@ pub use enrollment::join::{
     JoinPurpose, JoinRequest, MAX_JOINING, TicketAccepted, TicketRejected, precheck, redeem,
     tokens_rotated, tokens_to_rotate,
 };
-pub use observation::ensembles::{membership, memberships, service_reports};
+pub use observation::ensembles::{ensemble_reports, membership, memberships};
 pub use observation::identity::{identify_nodes, identify_observed};
 pub use observation::members::{
     ObservedMember, Specs, describe_machine, machine_state, observe_members,

@@ -24,7 +24,7 @@ use crate::life_cycle::traffic::plan_traffic;
 use crate::life_cycle::wave::continue_removed_waves;
 use crate::observation::members::{ObservedState, Specs};
 use crate::proposals::autoscale::scale_for_tasks;
-use crate::proposals::ensemble::plan_service;
+use crate::proposals::ensemble::plan_ensemble;
 use crate::proposals::groups::{
     has_new_slots, repair_and_update_slots, repair_members, update_managers, update_members,
     update_slots_and_kept_machines,
@@ -173,8 +173,8 @@ fn plan_workers(plan: &mut PlanBuilder<'_>) {
         if has_new_slots(plan, &group.name) {
             continue;
         }
-        if group.service.is_some() {
-            plan_service(plan, group);
+        if group.ensemble.is_some() {
+            plan_ensemble(plan, group);
         } else if group.members.is_empty() {
             repair_and_update_slots(plan, group);
         } else {

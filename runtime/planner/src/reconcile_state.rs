@@ -16,7 +16,7 @@ use kit_model::{
 use serde::{Deserialize, Serialize};
 
 use crate::observation::members::{MemberHealth, NodeHealth, ObservedState};
-use crate::observation::quorum::{ServicePeers, leaving_service_members, updated_manager};
+use crate::observation::quorum::{EnsemblePeers, leaving_ensemble_members, updated_manager};
 use crate::reconcile_state::retries::RetryTracker;
 use crate::reconcile_state::timers::{Timer, Timers};
 use crate::scheduling::budget::service_health;
@@ -271,7 +271,7 @@ impl ReconcileState {
                 );
             }
         }
-        let leaving = Vec::from_iter(leaving_service_members(state, spec));
+        let leaving = Vec::from_iter(leaving_ensemble_members(state, spec));
         for address in &leaving {
             self.timers
                 .confirm(Timer::Demotion, address.as_str(), 0, now);
@@ -636,7 +636,7 @@ impl ReconcileState {
             || (machine.state == MachineState::ShuttingDown
                 && member.live().any(runs_with_down_node))
         {
-            let peers = ServicePeers::of(address, seen.state, observed);
+            let peers = EnsemblePeers::of(address, seen.state, observed);
             let level = peers.check_started().is_ok().into();
             self.timers
                 .confirm(Timer::Down, address.as_str(), level, now);

@@ -263,7 +263,10 @@ pub fn machine_request(
             && spec.seed().is_some_and(|seed| seed.address == *address),
         has_volume: spec.has_volume(address),
         health: group.health.is_some(),
-        data: group.service.as_ref().map(|service| service.data.clone()),
+        data: group
+            .ensemble
+            .as_ref()
+            .map(|ensemble| ensemble.data.clone()),
         docker_version: group.docker_version.clone(),
         ..BootDocument::default()
     };

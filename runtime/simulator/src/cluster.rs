@@ -281,7 +281,7 @@ impl SimulatedCluster {
                         .spec
                         .groups
                         .get(&group.name)
-                        .is_some_and(|group| group.service.is_some());
+                        .is_some_and(|group| group.ensemble.is_some());
                     if is_stateful || self.spec.leader.as_ref() == Some(&group.name) {
                         let count = members.len();
                         members.truncate(resized(count, edition.resize));
@@ -399,7 +399,7 @@ fn resized(count: usize, times: u32) -> usize {
     }
 }
 
-/// Returns a new member of a service with an empty disk, instead of one that was removed before.
+/// Returns a new member of an ensemble with an empty disk, instead of one that was removed before.
 fn successor(removed: &Member, times: u32) -> Member {
     let next = |ip| match ip {
         IpAddr::V4(ip) => IpAddr::V4(Ipv4Addr::from_bits(ip.to_bits() + 5 * times)),

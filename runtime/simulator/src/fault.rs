@@ -89,7 +89,7 @@ faults! {
     RotateCa "rotate-ca" Operator 0 "rotates the Swarm's CA; disconnected nodes keep the old one";
     StaleVoter "stale-voter" At 0 "wipes the manager and joins it manually, which leaves a stale voter";
     Impersonate "impersonate" At 0 "lets a worker's Docker Engine claim to be this member";
-    FalseReport "false-report" For 120 "lets the machine report that it removed other members of its service, or that its boot failed";
+    FalseReport "false-report" For 120 "lets the machine report that it removed other members of its ensemble, or that its boot failed";
     UnmanagedResource "unmanaged-resource" For 120 "assigns the member's IP address to an unmanaged resource once it is free";
     ClockJump "clock-jump" At 0 "moves the machine's wall clock by an hour";
     FailDocker "fail-docker" For 120 "stops Docker on the member's machine, and on new ones";

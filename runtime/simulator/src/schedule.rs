@@ -188,14 +188,14 @@ impl<'a> ScheduleGenerator<'a> {
         self.manager()
     }
 
-    /// Returns a member of a stateful service, or any member if there is none.
+    /// Returns a member of an ensemble, or any member if there is none.
     fn reporting_member(&mut self) -> Target {
         let services = self
             .cluster
             .spec()
             .groups
             .values()
-            .filter(|group| group.service.is_some());
+            .filter(|group| group.ensemble.is_some());
         let members: Vec<&Address> = services.flat_map(|group| &group.members).collect();
         match self.random.pick(&members) {
             Some(&address) => Target::Address(address.clone()),

@@ -14,7 +14,7 @@ use kit_graph::{
 use kit_model::{PublishedPort, Resources, START_FIRST, ServiceMode, SwarmService};
 use kit_simulator::{SimulatedCluster, SimulatedClusterError, StackService};
 
-/// Managers, workers, and members of a stateful service in [`Shapes::shapes`].
+/// Managers, workers, and members of an ensemble in [`Shapes::shapes`].
 const SHAPES: [(u32, u32, u32); 6] = [
     (3, 1, 0),
     (5, 0, 0),
@@ -69,7 +69,7 @@ pub trait Shapes: Sized {
         clusters.iter().enumerate().map(with_mesh).collect()
     }
 
-    /// Returns the same cluster with a stateful service of this number of members.
+    /// Returns the same cluster with an ensemble of this number of members.
     fn with_service(&self, members: u32) -> Result<Self, SimulatedClusterError>;
 
     /// Returns the same cluster with this number of workers that have a name, an IP address and a

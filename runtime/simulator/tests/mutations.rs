@@ -330,7 +330,7 @@ fn of_size(managers: u32, workers: u32) -> SimulatedCluster {
 }
 
 /// Parses `3 managers, 4 workers, --kill managers.m1@30s`. Instead of workers, it may have `5
-/// members of a service`, or `2 workers on hosts`.
+/// members of an ensemble`, or `2 workers on hosts`.
 fn scheduled(text: &str) -> (SimulatedCluster, Vec<Fault>) {
     let mut parts = text.splitn(3, ", ");
     let mut part = || parts.next().expect(text);
@@ -341,7 +341,7 @@ fn scheduled(text: &str) -> (SimulatedCluster, Vec<Fault>) {
             .expect(text)
     };
     let (managers, workers, flags) = (number(part()), part(), part());
-    let cluster = match workers.ends_with("members of a service") {
+    let cluster = match workers.ends_with("members of an ensemble") {
         true => of_size(managers, 0)
             .with_service(number(workers))
             .expect(text),

@@ -10,7 +10,7 @@ use kit_simulator::{Fault, FaultKind, SimulatedCluster, Simulator};
 use crate::clusters::{Shapes as _, shape_of};
 use crate::drawn::drawn_cluster;
 
-/// Lines with managers, workers, members of a stateful service, seed, and faults. Without the first
+/// Lines with managers, workers, members of an ensemble, seed, and faults. Without the first
 /// three, the seed selects the cluster. `--no-tokens`, `--dense`, `--combinations` or `--autoscale`
 /// at the start is that flag of `explore`, and `--mesh` is `--mesh --combinations`.
 const SCHEDULES: &str = include_str!("regressions/schedules.txt");

@@ -206,7 +206,7 @@ impl Evaluator<'_> {
                         self.machines_of(group)
                             .map_or_else(|other| other.data, Data::map),
                     ),
-                    // The labels. A stateful service has none.
+                    // The labels. An ensemble has none.
                     _ => self
                         .role_field(group, field.name)
                         .unwrap_or_else(|| value(Data::map([]))),

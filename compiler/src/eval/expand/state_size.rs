@@ -1,4 +1,4 @@
-//! The limit on autoscaled groups and stateful services: the cluster state has a record for each,
+//! The limit on autoscaled groups and ensembles: the cluster state has a record for each,
 //! and a fixed size. Other groups need none.
 
 use kit_lang::Diagnostic;
@@ -12,8 +12,8 @@ use crate::hir::DefRef;
 const MAX_BYTES: usize = 5 << 10;
 /// Size of the record of a group with a range, without the group's name.
 const RANGE_BYTES: usize = 85;
-/// Size of a member of a stateful service, without its ID.
-const SERVICE_MEMBER_BYTES: usize = 62;
+/// Size of a member of an ensemble, without its ID.
+const ENSEMBLE_MEMBER_BYTES: usize = 62;
 
 impl Evaluator<'_> {
     /// Reports groups whose records do not fit into the cluster state, at the first one that
@@ -32,11 +32,11 @@ impl Evaluator<'_> {
         };
         let span = self.program.def_span(def);
         let message = format!(
-            "groups with a range and stateful services need {bytes} bytes of the cluster state, and the limit is {MAX_BYTES}: only the first {fitting} groups fit"
+            "groups with a range and ensembles need {bytes} bytes of the cluster state, and the limit is {MAX_BYTES}: only the first {fitting} groups fit"
         );
         self.report
             .push(Diagnostic::error(codes::TOO_MUCH, span, message).with_help(
-                "use fewer such groups or shorter names, or fewer members of stateful services",
+                "use fewer such groups or shorter names, or fewer members of ensembles",
             ));
     }
 
@@ -58,7 +58,7 @@ impl Evaluator<'_> {
             + population
                 .entries
                 .iter()
-                .map(|member| member.id.len() + SERVICE_MEMBER_BYTES)
+                .map(|member| member.id.len() + ENSEMBLE_MEMBER_BYTES)
                 .sum::<usize>()
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kit_join::{Answer, JoinRequestError, PORT, Request, ask};
 use kit_model::{
-    BootDocument, BootInstant, BootReport, Generation, Nonce, ServiceOrders, ServiceReport,
+    BootDocument, BootInstant, BootReport, EnsembleOrders, EnsembleReport, Generation, Nonce,
     SwarmPin,
 };
 use kit_system::atomic_file;
@@ -128,18 +128,18 @@ impl JoinAttempts {
 
     /// Sends the next reports to the managers that these orders name. They may have changed since
     /// the machine was created.
-    pub(crate) fn follow(&mut self, orders: &ServiceOrders) {
+    pub(crate) fn follow(&mut self, orders: &EnsembleOrders) {
         self.managers = join_services(&orders.managers, &orders.pin, self.from);
         self.pin = orders.pin.clone();
     }
 
-    /// Reports the state of the machine's stateful service to the leader, and returns its orders.
-    pub(crate) async fn report_service(
+    /// Reports the state of the machine's ensemble to the leader, and returns its orders.
+    pub(crate) async fn report_ensemble(
         &self,
-        report: &ServiceReport,
-    ) -> Option<(ServiceOrders, BootInstant)> {
+        report: &EnsembleReport,
+    ) -> Option<(EnsembleOrders, BootInstant)> {
         match self
-            .report(BootReport::Service(report.clone()), &self.pin)
+            .report(BootReport::Ensemble(report.clone()), &self.pin)
             .await
         {
             Some((Answer::Orders { orders }, sent_at)) => Some((*orders, sent_at)),

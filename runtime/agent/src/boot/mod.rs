@@ -35,7 +35,7 @@ use host_keys::HostKeys;
 pub use host_name::keep_host_name;
 use join::{JoinAttempts, NoAnswer};
 use kit_join::Answer;
-use kit_model::{BootDocument, BootReport, BootStage, ServiceReport, Spec};
+use kit_model::{BootDocument, BootReport, BootStage, EnsembleReport, Spec};
 use kit_planner::{BootRefusal, BootStep, SwarmEntry, VolumeRecord, boot, boot_new_cluster};
 use kit_provider::Registry;
 use kit_swarm::{Backup, Engine, EngineError, SwarmMembership, run_command};
@@ -218,7 +218,7 @@ pub async fn boot_machine(
         Err(error) => {
             machine.steps.failed(error);
             machine.write_to_console(&format!("{}{error}", console::BOOT_FAILED));
-            // The report of a stateful service, or one about the Swarm state, says more, and must
+            // The report of an ensemble, or one about the Swarm state, says more, and must
             // not be replaced.
             if !machine.has_reported && machine.document.data.is_none() {
                 machine
@@ -446,7 +446,7 @@ impl Machine<'_> {
         self.paths.file(HOST_RECORD).exists()
     }
 
-    /// Boots a machine with a stateful service. It is not part of the Swarm, and Docker is left
+    /// Boots a machine with an ensemble. It is not part of the Swarm, and Docker is left
     /// alone.
     async fn boot_ensemble_member(&mut self) -> Result<(), BootError> {
         self.prepare_volume().await?;
@@ -624,7 +624,7 @@ impl Machine<'_> {
         let report = match stage {
             BootStage::Setup if self.document.data.is_some() => {
                 let failure = Some("the setup script is running".to_owned());
-                BootReport::Service(ServiceReport {
+                BootReport::Ensemble(EnsembleReport {
                     generation,
                     failure,
                     removed: None,

@@ -36,7 +36,7 @@ pub(super) const LOCK_TIMEOUT: Duration = Duration::from_secs(120);
 /// Time after which a running script is reported to the managers. Most scripts end before.
 const FIRST_REPORT_AFTER: Duration = Duration::from_secs(10);
 
-/// Interval of further reports. That of a stateful service is valid for 30 s.
+/// Interval of further reports. That of an ensemble is valid for 30 s.
 const REPORT_EVERY: Duration = Duration::from_secs(20);
 
 /// The values of its secret variables, while it runs.

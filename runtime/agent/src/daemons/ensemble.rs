@@ -1,8 +1,8 @@
-//! Stateful service of a machine, such as etcd: runs it with its data on the member's volume,
+//! Ensemble of a machine, such as etcd: runs it with its data on the member's volume,
 //! checks its health, and reports to the Swarm leader.
 //!
 //! The leader answers each report with orders: the other members, the scripts, and the member that
-//! this machine must remove from the service.
+//! this machine must remove from the ensemble.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,8 +13,8 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use kit_graph::Secrets;
 use kit_model::{
-    Address, BootDocument, BootInstant, Generation, Membership, ServiceOrders, ServiceReport,
-    ServiceScripts,
+    Address, BootDocument, BootInstant, EnsembleOrders, EnsembleReport, EnsembleScripts,
+    Generation, Membership,
 };
 use kit_system::atomic_file;
 use kit_system::clock::{Clock as _, SystemClock};
@@ -44,14 +44,14 @@ const PROGRESS: &str = "kit/service.json";
 /// Maximum size of this file, in bytes: it has the scripts.
 const MAX_PROGRESS_BYTES: usize = 1 << 20;
 
-/// Interval between reports to the leader, and before the service is healthy.
+/// Interval between reports to the leader, and before the server is healthy.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 const STARTING_REPORT_EVERY: Duration = Duration::from_secs(1);
 
 /// Timeout of the script `health`.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time for which an end of the service explains a failed health check.
+/// Time for which an end of the server explains a failed health check.
 const ENDED_RECENTLY: Duration = Duration::from_secs(60);
 
 /// Time without an answer from a manager after which a former member starts with its last orders.
@@ -69,19 +69,19 @@ struct Progress {
     /// Generation of the machine that got the orders.
     generation: Generation,
     /// Last orders.
-    orders: ServiceOrders,
-    /// True once the service may run on this volume.
+    orders: EnsembleOrders,
+    /// True once the server may run on this volume.
     may_run: bool,
-    /// True if the member joined a running service.
+    /// True if the member joined a running ensemble.
     joins: bool,
     /// True once `promote` succeeded.
     promoted: bool,
-    /// Generation of the machine on which the service was healthy. It keeps its scripts `run` and
+    /// Generation of the machine on which the server was healthy. It keeps its scripts `run` and
     /// `health`: other ones may be wrong, and come with a new machine.
     healthy_on: Option<Generation>,
 }
 
-/// Files and identity of the service.
+/// Files and identity of the ensemble.
 struct Member<'a> {
     document: &'a BootDocument,
     paths: &'a BootPaths,
@@ -103,7 +103,7 @@ impl Member<'_> {
             .map(|(name, value)| format!("{name}=\"{value}\"\n"))
             .collect();
         atomic_file::replace(&self.paths.file(ENVIRONMENT), environment.as_bytes())?;
-        for name in ServiceScripts::NAMES {
+        for name in EnsembleScripts::NAMES {
             let Some(script) = orders.scripts.get(name) else {
                 continue;
             };
@@ -158,8 +158,8 @@ impl Member<'_> {
         self.paths.file(&format!("service-{name}"))
     }
 
-    /// Returns the command line of a script, if the service has it.
-    fn command(&self, orders: &ServiceOrders, name: &str) -> Option<Vec<String>> {
+    /// Returns the command line of a script, if the ensemble has it.
+    fn command(&self, orders: &EnsembleOrders, name: &str) -> Option<Vec<String>> {
         let text = &orders.scripts.get(name)?.text;
         let (shell, _) = kit_graph::shell_of(text).ok()?;
         Some(command_line(
@@ -169,10 +169,10 @@ impl Member<'_> {
         ))
     }
 
-    /// Runs a script until it ends. A service without it has nothing to do.
+    /// Runs a script until it ends. An ensemble without it has nothing to do.
     async fn run(
         &self,
-        orders: &ServiceOrders,
+        orders: &EnsembleOrders,
         name: &'static str,
         variables: &[(&str, String)],
     ) -> Result<(), StepError> {
@@ -210,7 +210,7 @@ impl Member<'_> {
     }
 }
 
-/// Reason why a step of the service fails. Errors of a script begin with its name.
+/// Reason why a step of the ensemble fails. Errors of a script begin with its name.
 #[derive(Debug, Error)]
 enum StepError {
     #[error("cannot run the script `{0}`: {1}")]
@@ -219,18 +219,18 @@ enum StepError {
     Failed(&'static str, ExitStatus, LastLine),
     #[error("the script `{}` did not end within {} s{}", .0, .1.as_secs(), .2)]
     Timeout(&'static str, Duration, LastLine),
-    #[error("waiting until a manager confirms that it joins the service")]
+    #[error("waiting until a manager confirms that it joins the ensemble")]
     NoOrders,
     #[error("cannot write to its volume: {0}")]
     Save(#[source] io::Error),
-    #[error("joining the service; {0}")]
+    #[error("joining the ensemble; {0}")]
     Joining(#[source] Box<Self>),
-    /// The service ended a short time ago, with this event.
+    /// The server ended a short time ago, with this event.
     #[error("{0}")]
     Ended(String),
 }
 
-/// True if orders may still change the members of the service.
+/// True if orders may still change the members of the ensemble.
 fn are_new(received_at: Option<BootInstant>) -> bool {
     received_at.is_some_and(|at| SystemClock.now().since(at) < Membership::VALID_FOR)
 }
@@ -256,7 +256,7 @@ pub(crate) async fn prepare(
     paths: &BootPaths,
     steps: &Steps<'_>,
 ) -> Result<Vec<(&'static str, String)>, BootError> {
-    let what = "cannot prepare the service";
+    let what = "cannot prepare the ensemble";
     let member = Member {
         document,
         paths,
@@ -265,7 +265,7 @@ pub(crate) async fn prepare(
     let former = member.progress().context(ErrorKind::SetupFailed, what)?;
     let generation = document.generation;
     let join_attempts = JoinAttempts::required(document, &paths.document)?;
-    let report = ServiceReport {
+    let report = EnsembleReport {
         generation,
         failure: Some("the machine is booting".to_owned()),
         removed: None,
@@ -273,7 +273,7 @@ pub(crate) async fn prepare(
     let begun = Instant::now();
     steps.is(
         "boot-service",
-        "waiting for the members of the service from a manager",
+        "waiting for the members of the ensemble from a manager",
     );
     let time_limit = if former.is_some() {
         LAST_ORDERS_AFTER
@@ -281,7 +281,7 @@ pub(crate) async fn prepare(
         JOIN_TIMEOUT
     };
     let orders = loop {
-        if let Some((orders, _)) = join_attempts.report_service(&report).await {
+        if let Some((orders, _)) = join_attempts.report_ensemble(&report).await {
             break Some(orders);
         }
         if begun.elapsed() > time_limit {
@@ -319,10 +319,10 @@ pub(crate) async fn prepare(
     Ok(member.variables(&progress).into())
 }
 
-/// Runs the stateful service of this machine, and reports its health, until it is `interrupted`.
+/// Runs the ensemble of this machine, and reports its health, until it is `interrupted`.
 ///
 /// # Errors
-/// If this machine has no such service, or its volume cannot be read.
+/// If this machine has no such ensemble, or its volume cannot be read.
 pub async fn run_ensemble(
     paths: &BootPaths,
     events: Arc<dyn EventSink>,
@@ -332,7 +332,7 @@ pub async fn run_ensemble(
     let data = document
         .data
         .clone()
-        .ok_or("this machine has no stateful service")
+        .ok_or("this machine has no ensemble")
         .with_kind(ErrorKind::File)?;
     let member = Member {
         document: &document,
@@ -402,18 +402,18 @@ impl Member<'_> {
                         Ok(()) => removed = order,
                         Err(why) => reporter.warn(
                             "service",
-                            format!("cannot remove {address} from the service: {why}"),
+                            format!("cannot remove {address} from the ensemble: {why}"),
                         ),
                     }
                 }
             }
             let is_starting = failure.is_some();
-            let report = ServiceReport {
+            let report = EnsembleReport {
                 generation: self.document.generation,
                 failure,
                 removed: removed.clone(),
             };
-            if let Some((orders, sent_at)) = join_attempts.report_service(&report).await {
+            if let Some((orders, sent_at)) = join_attempts.report_ensemble(&report).await {
                 received_at = Some(sent_at);
                 join_attempts.follow(&orders);
                 let next = Progress {
@@ -441,7 +441,7 @@ impl Member<'_> {
         }
     }
 
-    /// Joins and starts the service, then checks its health. Returns the reason if it is not
+    /// Joins and starts the server, then checks its health. Returns the reason if it is not
     /// healthy yet.
     async fn next_step(
         &self,
@@ -468,7 +468,7 @@ impl Member<'_> {
             }
             record(progress, &|next| (next.may_run, next.joins) = (true, joins))?;
         }
-        let service = running.get_or_insert_with(|| {
+        let ensemble = running.get_or_insert_with(|| {
             let line = self.command(&progress.orders, "run").unwrap_or_default();
             SupervisedUnit::start("service", line, RestartUntil::Stopped, reporter.clone())
         });
@@ -479,8 +479,8 @@ impl Member<'_> {
             record(progress, &|next| next.promoted = true)?;
         }
         if let Err(why) = self.run(&progress.orders, "health", &[]).await {
-            // An end of the service is the better reason.
-            return Err(service
+            // An end of the server is the better reason.
+            return Err(ensemble
                 .exit_within(ENDED_RECENTLY)
                 .map_or(why, StepError::Ended));
         }
@@ -494,7 +494,7 @@ impl Member<'_> {
 
     async fn remove(
         &self,
-        orders: &ServiceOrders,
+        orders: &EnsembleOrders,
         address: &Address,
         ip: std::net::IpAddr,
     ) -> Result<(), StepError> {
@@ -517,7 +517,7 @@ mod tests {
     use async_trait::async_trait;
     use kit_join::{Answer, JoinHandler, Rejected, Request, serve};
     use kit_model::{
-        BootReport, JoinCredentials, Membership, ServiceMember, ServiceStage, SwarmPin, Ticket,
+        BootReport, EnsembleMember, EnsembleStage, JoinCredentials, Membership, SwarmPin, Ticket,
         TicketKey,
     };
     use kit_system::event_log::EventRecord;
@@ -535,14 +535,14 @@ mod tests {
 
     /// A Swarm leader that gives these orders, and keeps the last report.
     struct Leader {
-        orders: ServiceOrders,
-        last: Mutex<Option<ServiceReport>>,
+        orders: EnsembleOrders,
+        last: Mutex<Option<EnsembleReport>>,
     }
 
     #[async_trait]
     impl JoinHandler for Leader {
         async fn answer(&self, request: Request, _: IpAddr) -> Answer {
-            if let Some(BootReport::Service(report)) = request.found {
+            if let Some(BootReport::Ensemble(report)) = request.found {
                 *self.last.lock() = Some(report);
             }
             Answer::Orders {
@@ -553,7 +553,7 @@ mod tests {
         fn rejected(&self, _: IpAddr, _: Rejected) {}
     }
 
-    fn orders(pin: SwarmPin) -> ServiceOrders {
+    fn orders(pin: SwarmPin) -> EnsembleOrders {
         let script = |name: &str| {
             format!(
                 r#""{name}": {{"$script": {{"text": "echo {name} $KIT_ID $KIT_STATE $KIT_REMOVE_ID >>$KIT_DATA/log"}}}}"#
@@ -563,7 +563,7 @@ mod tests {
         let health = r#""health": {"$script": {"text": "grep -q promote $KIT_DATA/log"}}"#;
         let scripts = ["join", "promote", "remove"].map(script).join(", ");
         let member = |last: u8| (format!("e{last}"), IpAddr::from([10, 0, 0, last]));
-        ServiceOrders {
+        EnsembleOrders {
             authorized_keys: Vec::new(),
             membership: Membership {
                 ip: [10, 0, 0, 2].into(),
@@ -571,10 +571,10 @@ mod tests {
                 is_member: false,
                 remove: Some((
                     "store.e3".into(),
-                    ServiceMember {
+                    EnsembleMember {
                         ip: [10, 0, 0, 3].into(),
                         since: Generation(1),
-                        stage: ServiceStage::Joined,
+                        stage: EnsembleStage::Joined,
                         removed_by: None,
                     },
                 )),
@@ -688,7 +688,7 @@ mod tests {
         let is_done = || async {
             let removed = Some((Address::from("store.e3"), Generation(1)));
             let is_last =
-                |report: &ServiceReport| report.failure.is_none() && report.removed == removed;
+                |report: &EnsembleReport| report.failure.is_none() && report.removed == removed;
             while !leader.last.lock().as_ref().is_some_and(is_last) {
                 sleep(Duration::from_millis(20)).await;
             }
@@ -707,7 +707,7 @@ mod tests {
         serving.abort();
         let log = fs::read_to_string(path("data/log")).unwrap();
         let mut lines: Vec<&str> = log.lines().map(str::trim_end).collect();
-        // The service runs while `promote` does.
+        // The ensemble runs while `promote` does.
         lines[1..3].sort_unstable();
         let run = "run e1=10.0.0.1 e2=10.0.0.2";
         let removes = "remove e2 existing e3";

@@ -46,7 +46,7 @@ pub(crate) struct Unit {
 pub(crate) enum Storage {
     /// Docker's data directory. Docker does not start before [`EngineUnit::start`].
     Docker,
-    /// The volume of a stateful service.
+    /// The volume of an ensemble.
     Ensemble,
     /// None: a host has its own disks.
     Host,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_model::{Address, BootReport, Generation, ServiceReport};
+use kit_model::{Address, BootReport, EnsembleReport, Generation};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -12,8 +12,8 @@ use tokio::time::Instant;
 /// half minute.
 const REPORT_LIFETIME: Duration = Duration::from_secs(120);
 
-/// Time for which the report of a stateful service is valid. Its machine repeats it every 5 s.
-const SERVICE_REPORT_LIFETIME: Duration = Duration::from_secs(30);
+/// Time for which the report of an ensemble is valid. Its machine repeats it every 5 s.
+const ENSEMBLE_REPORT_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Minimum interval between log entries for one machine, even if its error changes.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -74,8 +74,8 @@ impl BootReports {
     /// member that was silent before stays so.
     pub(crate) fn excuse_silence(&self, address: &Address) {
         if let Some(last) = self.0.lock().get_mut(address)
-            && matches!(last.found, BootReport::Service(_))
-            && last.received.elapsed() < SERVICE_REPORT_LIFETIME
+            && matches!(last.found, BootReport::Ensemble(_))
+            && last.received.elapsed() < ENSEMBLE_REPORT_LIFETIME
         {
             last.received = Instant::now();
         }
@@ -104,15 +104,15 @@ impl BootReports {
 
 impl LastReport {
     fn is_valid(&self) -> bool {
-        self.received.elapsed() < REPORT_LIFETIME || matches!(self.found, BootReport::Service(_))
+        self.received.elapsed() < REPORT_LIFETIME || matches!(self.found, BootReport::Ensemble(_))
     }
 
-    /// Returns the report. The service of a machine that no longer reports is not healthy.
+    /// Returns the report. The server of a machine that no longer reports is not healthy.
     fn found(&self) -> BootReport {
         let silent = self.received.elapsed();
         match &self.found {
-            BootReport::Service(report) if silent >= SERVICE_REPORT_LIFETIME => {
-                BootReport::Service(ServiceReport {
+            BootReport::Ensemble(report) if silent >= ENSEMBLE_REPORT_LIFETIME => {
+                BootReport::Ensemble(EnsembleReport {
                     failure: Some(format!(
                         "its machine has not reported since {} s",
                         silent.as_secs()
@@ -189,18 +189,18 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn member_is_not_silent_while_kit_drops_its_connections() {
         let (reports, address) = (BootReports::default(), Address::from("store.s1"));
-        let healthy = BootReport::Service(ServiceReport {
+        let healthy = BootReport::Ensemble(EnsembleReport {
             generation: MADE,
             failure: None,
             removed: None,
         });
         reports.record(&address, MADE, healthy.clone());
         for _ in 0..10 {
-            tokio::time::advance(SERVICE_REPORT_LIFETIME / 2).await;
+            tokio::time::advance(ENSEMBLE_REPORT_LIFETIME / 2).await;
             reports.excuse_silence(&address);
         }
         assert_eq!(reports.all()[0].1, healthy);
-        tokio::time::advance(SERVICE_REPORT_LIFETIME).await;
+        tokio::time::advance(ENSEMBLE_REPORT_LIFETIME).await;
         reports.excuse_silence(&address);
         assert_ne!(reports.all()[0].1, healthy);
     }

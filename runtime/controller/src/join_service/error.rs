@@ -29,7 +29,7 @@ pub(crate) enum JoinServiceError {
     ProviderTimeout,
     #[error("the cluster state does not exist yet")]
     NoState,
-    #[error("the cluster state does not have it as a member of its service")]
+    #[error("the cluster state does not have it as a member of its ensemble")]
     NoMembers,
     #[error("cannot tell if the cluster state was written: {0}")]
     UnknownCommit(String),

@@ -10,13 +10,13 @@ use itertools::Itertools as _;
 use kit_graph::{Secrets, Value};
 use kit_join::{Answer, JoinGrant, Request};
 use kit_model::{
-    Address, BootReport, BootStage, ClusterState, CommitResult, Generation, Inventory, Leadership,
-    Level, Machine, NodeRole, OperationKind, Policy, RevisionId, ServiceOrders, ServiceReport,
+    Address, BootReport, BootStage, ClusterState, CommitResult, EnsembleOrders, EnsembleReport,
+    Generation, Inventory, Leadership, Level, Machine, NodeRole, OperationKind, Policy, RevisionId,
     Spec, StateVersion, StoppedUpdate, SwarmPin, SwarmView, TicketKey, Versioned,
 };
 use kit_planner::{
-    JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck, redeem,
-    service_reports, tokens_rotated, tokens_to_rotate,
+    JoinPurpose, JoinRequest, TicketRejected, ensemble_reports, identify_nodes, membership,
+    precheck, redeem, tokens_rotated, tokens_to_rotate,
 };
 use kit_swarm::failpoints::{Point, fail_point};
 use tokio::sync::{OnceCell, mpsc, oneshot};
@@ -204,17 +204,17 @@ impl JoinService {
             }
         }
         let (level, kind, what) = describe(&found);
-        let is_service = matches!(found, BootReport::Service(_));
+        let is_ensemble = matches!(found, BootReport::Ensemble(_));
         if self
             .boot_reports
             .record(&join_request.address, join_request.generation, found)
         {
             self.emit(level, kind, Some(&join_request.address), what);
         }
-        if is_service {
+        if is_ensemble {
             let pin = context.pin.get_or_try_init(|| self.tokens.pin()).await?;
             return self
-                .service_orders(&join_request.address, cluster_state, pin.clone())
+                .ensemble_orders(&join_request.address, cluster_state, pin.clone())
                 .await;
         }
         Ok(script.map_or(Answer::Stored {}, |script| Answer::Health { script }))
@@ -238,16 +238,16 @@ impl JoinService {
         is_awaited.then(|| Value::Script(Box::new(script)))
     }
 
-    /// Returns the orders for the machine of a stateful service.
-    async fn service_orders(
+    /// Returns the orders for the machine of an ensemble.
+    async fn ensemble_orders(
         &self,
         address: &Address,
         cluster_state: &ClusterState,
         pin: SwarmPin,
     ) -> Result<Answer, JoinServiceError> {
         let committed = self.spec();
-        let services = service_reports(&self.boot_reports.all());
-        let membership = membership(cluster_state, &committed, &services, address);
+        let ensembles = ensemble_reports(&self.boot_reports.all());
+        let membership = membership(cluster_state, &committed, &ensembles, address);
         // While an update is stopped, machines are created from the last good revision.
         let is_stopped = |stopped: &StoppedUpdate| stopped.revision == cluster_state.revision;
         let last_good = cluster_state.last_good.get(address.group());
@@ -260,14 +260,16 @@ impl JoinService {
         let spec = self
             .spec_of(revision.unwrap_or(&cluster_state.revision))
             .await?;
-        let service = spec
+        let ensemble = spec
             .group_of(address)
-            .and_then(|group| group.service.as_ref());
-        let (membership, service) = membership.zip(service).ok_or(JoinServiceError::NoMembers)?;
-        let orders = Box::new(ServiceOrders {
+            .and_then(|group| group.ensemble.as_ref());
+        let (membership, ensemble) = membership
+            .zip(ensemble)
+            .ok_or(JoinServiceError::NoMembers)?;
+        let orders = Box::new(EnsembleOrders {
             authorized_keys: committed.monitoring.authorized_keys.clone(),
             membership,
-            scripts: service.scripts.clone(),
+            scripts: ensemble.scripts.clone(),
             managers: committed.manager_ips(),
             pin,
         });
@@ -291,9 +293,9 @@ impl JoinService {
             .members
             .get(&join_request.address)
             .and_then(|member| member.ip);
-        // A member that leaves its service still reports.
+        // A member that leaves its ensemble still reports.
         let leaving = || {
-            let members = cluster_state.services.get(join_request.address.group())?;
+            let members = cluster_state.ensembles.get(join_request.address.group())?;
             Some(members.get(join_request.address.within_group()?)?.ip)
         };
         let sender = (join_request.generation, queued.from);
@@ -320,15 +322,15 @@ impl JoinService {
         if !needs_listing && member.or_else(leaving) != Some(queued.from) {
             return Ok(Some(TicketRejected::OtherAddress));
         }
-        if let Some(BootReport::Service(report)) = &queued.request.found {
+        if let Some(BootReport::Ensemble(report)) = &queued.request.found {
             // No listing for these frequent reports. The planner compares the generation with that
             // of the machine.
             let is_own = report.generation == join_request.generation;
-            let has_service = self
+            let has_ensemble = self
                 .spec()
                 .group_of(&join_request.address)
-                .is_some_and(|group| group.service.is_some());
-            return Ok((!is_own || !has_service).then_some(TicketRejected::NotIntended));
+                .is_some_and(|group| group.ensemble.is_some());
+            return Ok((!is_own || !has_ensemble).then_some(TicketRejected::NotIntended));
         }
         // The ticket of a replaced machine is still valid, and the machine may boot once more.
         if !needs_listing
@@ -649,9 +651,9 @@ fn describe(report: &BootReport) -> (Level, &'static str, String) {
         BootReport::NewNode(why) => warn(&format!("machine does not start Docker: {why}")),
         BootReport::Refused(why) => warn(&format!("machine does not start Docker: {why}")),
         BootReport::DockerFails(why) => warn(&format!("Docker fails at every start: {why}")),
-        BootReport::Service(service) => match &service.failure {
-            Some(why) => info("service", &format!("service is not healthy: {why}")),
-            None => info("service", "service is healthy"),
+        BootReport::Ensemble(ensemble) => match &ensemble.failure {
+            Some(why) => info("service", &format!("ensemble member is not healthy: {why}")),
+            None => info("service", "ensemble member is healthy"),
         },
         BootReport::Rebalance(_) => warn("the provider recommends replacing this spot instance"),
         BootReport::Stage(_, stage) => match stage {
@@ -717,7 +719,7 @@ fn presentable(mut found: BootReport) -> BootReport {
         BootReport::Refused(why)
         | BootReport::DockerFails(why)
         | BootReport::Stage(_, BootStage::Warning(why) | BootStage::Failed(why)) => Some(why),
-        BootReport::Health(_, failure) | BootReport::Service(ServiceReport { failure, .. }) => {
+        BootReport::Health(_, failure) | BootReport::Ensemble(EnsembleReport { failure, .. }) => {
             failure.as_mut()
         }
         BootReport::CanRejoin

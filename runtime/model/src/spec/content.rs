@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use itertools::Itertools;
 use kit_graph::{Instance, Properties, Script, Value, parse_bytes};
 
-use crate::{ContentHash, Inventory, OwnershipTags, ServiceSpec, Spec};
+use crate::{ContentHash, EnsembleSpec, Inventory, OwnershipTags, Spec};
 
 /// Fingerprints of secrets by name.
 type Fingerprints = BTreeMap<String, String>;
@@ -72,7 +72,7 @@ impl Spec {
         let content = hash(machine, &properties, &self.fingerprints);
         Some(with_software(
             content,
-            group.service.as_deref(),
+            group.ensemble.as_deref(),
             group.docker_version.as_deref(),
         ))
     }
@@ -97,17 +97,17 @@ impl Spec {
     }
 }
 
-/// Adds the stateful service or the version of Docker to the content of a machine, so that a change
+/// Adds the ensemble or the version of Docker to the content of a machine, so that a change
 /// replaces one machine after another.
 pub(super) fn with_software(
     content: ContentHash,
-    service: Option<&ServiceSpec>,
+    ensemble: Option<&EnsembleSpec>,
     docker_version: Option<&str>,
 ) -> ContentHash {
     if let Some(version) = docker_version {
         return ContentHash::of(&[content.as_bytes(), version.as_bytes()]);
     }
-    let Some(ServiceSpec { data, scripts }) = service else {
+    let Some(EnsembleSpec { data, scripts }) = ensemble else {
         return content;
     };
     let scripts = ["run", "health"].map(|name| scripts.get(name).map(hashed_lines));
@@ -255,14 +255,14 @@ mod tests {
     }
 
     #[test]
-    fn marked_line_of_a_service_replaces_no_machine() {
+    fn marked_line_of_an_ensemble_replaces_no_machine() {
         let content = |run: &str| {
             let scripts = serde_json::json!({ "run": { "$script": { "text": run } } });
-            let service = ServiceSpec {
+            let ensemble = EnsembleSpec {
                 data: "/data".to_owned(),
                 scripts: serde_json::from_value(scripts).unwrap(),
             };
-            with_software(ContentHash::of(&[]), Some(&service), None)
+            with_software(ContentHash::of(&[]), Some(&ensemble), None)
         };
         let before = content("exec etcd\n");
         assert_eq!(content("A=1 # replaces no machine\nexec etcd\n"), before);

@@ -7,14 +7,14 @@ use std::time::Duration;
 use kit_graph::{Graph, Group, Instance, Population, Properties, Value};
 
 use super::content::{content_of, with_software};
-use super::{DRAIN_TIMEOUT, ServiceScripts, secrets_of_setup};
+use super::{DRAIN_TIMEOUT, EnsembleScripts, secrets_of_setup};
 use crate::fields::{
     InvalidField, Parsed, duration, from_text, list, number, optional, percent, public_script,
     record, required, resolved_script,
 };
 use crate::{
-    Address, Amount, Autoscale, BackupSchedule, GroupSpec, MaintenanceWindow, MemberSpec,
-    NodeSettings, ResourceSpec, Role, SERVICE_TIMEOUT, ServiceSpec, SnapshotPolicy, Spec,
+    Address, Amount, Autoscale, BackupSchedule, EnsembleSpec, GroupSpec, MaintenanceWindow,
+    MemberSpec, NodeSettings, ResourceSpec, Role, SERVICE_TIMEOUT, SnapshotPolicy, Spec,
     credentials_of,
 };
 
@@ -86,8 +86,8 @@ impl Spec {
                 .prune_images_above
                 .insert(name.clone(), usage);
         }
-        let (service, health, default_unavailable) = match role {
-            Role::Stateful => (Some(service_of(fields)?), None, Amount::Count(1)),
+        let (ensemble, health, default_unavailable) = match role {
+            Role::Stateful => (Some(ensemble_of(fields)?), None, Amount::Count(1)),
             _ => (
                 None,
                 optional(fields, "health", public_script)?,
@@ -114,7 +114,7 @@ impl Spec {
             machine: Arc::new(group.machine.clone()),
             content: with_software(
                 content_of(&group.machine, &self.fingerprints),
-                service.as_ref(),
+                ensemble.as_ref(),
                 docker_version.as_deref(),
             ),
             docker_version,
@@ -140,7 +140,7 @@ impl Spec {
             nodes: BTreeMap::new(),
             window: optional(fields, "maintenance", MaintenanceWindow::from_field)?.map(Arc::new),
             readiness: crate::Readiness::of_role(fields)?,
-            service: service.map(Arc::new),
+            ensemble: ensemble.map(Arc::new),
             autoscale: autoscale.map(Arc::new),
         };
         self.monitoring
@@ -202,7 +202,7 @@ impl Spec {
             machine.properties.extend(member.machine.clone());
             spec.content = with_software(
                 content_of(machine, &self.fingerprints),
-                group.service.as_deref(),
+                group.ensemble.as_deref(),
                 group.docker_version.as_deref(),
             );
         }
@@ -279,19 +279,19 @@ fn with_labels(
     Ok(labels)
 }
 
-/// Reads the fields of a stateful service.
-fn service_of(fields: &Properties) -> Parsed<ServiceSpec> {
+/// Reads the fields of an ensemble.
+fn ensemble_of(fields: &Properties) -> Parsed<EnsembleSpec> {
     let mut scripts = Properties::new();
-    for name in ServiceScripts::NAMES {
+    for name in EnsembleScripts::NAMES {
         if let Some(script) = optional(fields, name, public_script)? {
             scripts.insert(name.to_owned(), Value::Script(script.into()));
         } else if matches!(name, "run" | "health") {
             return Err(format!("the script {name} is missing").into());
         }
     }
-    Ok(ServiceSpec {
+    Ok(EnsembleSpec {
         data: required(fields, "data", from_text)?,
-        scripts: ServiceScripts(scripts),
+        scripts: EnsembleScripts(scripts),
     })
 }
 

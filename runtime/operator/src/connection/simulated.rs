@@ -259,16 +259,16 @@ impl Host for SimulatedHost {
     async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
         let reports = self.file.with(|cloud| {
             let reports = cloud.boot_reports(&self.member);
-            // The simulated machines of stateful services follow the orders of this leader, as real
+            // The simulated machines of ensembles follow the orders of this leader, as real
             // ones do through its join service.
             if reports
                 .iter()
-                .any(|(_, report)| matches!(report, BootReport::Service(_)))
+                .any(|(_, report)| matches!(report, BootReport::Ensemble(_)))
                 && let Ok(Some(state)) = cloud.cluster_state(&self.member)
                 && let Some(bytes) = cloud.committed_revision()
                 && let Ok(spec) = spec_of(&bytes, &state.value.revision)
             {
-                cloud.order_services(&kit_planner::memberships(&state.value, &spec, &reports));
+                cloud.order_ensembles(&kit_planner::memberships(&state.value, &spec, &reports));
             }
             reports
         });

@@ -181,13 +181,13 @@ fn is_terminating(machine: &&Machine) -> bool {
 
 /// Says what a new machine does with the volume of its member. Empty without a volume.
 fn volume_note(address: &Address, inventory: &Inventory, state: Option<&ClusterState>) -> String {
-    let members = state.and_then(|state| state.services.get(address.group()));
+    let members = state.and_then(|state| state.ensembles.get(address.group()));
     let has_left = members
         .zip(address.within_group())
         .is_some_and(|(members, id)| !members.contains_key(id));
     match inventory.volume_of(address) {
         None => String::new(),
-        // A member that joins a service again gets the data of the others.
+        // A member that joins an ensemble again gets the data of the others.
         Some(volume) if has_left => format!("; retires volume {}", volume.id),
         Some(_) if inventory.self_reported => "; keeps Docker's data".into(),
         // It has no data yet, and the provider may replace it.
@@ -296,10 +296,10 @@ impl Comparison<'_> {
             changed_fields(&old.properties, &new.properties)
         } else if before
             .group_of(address)
-            .and_then(|group| group.service.clone())
-            != group.service
+            .and_then(|group| group.ensemble.clone())
+            != group.ensemble
         {
-            "its service changed".into()
+            "its ensemble's scripts changed".into()
         } else if before
             .group_of(address)
             .is_some_and(|before| before.docker_version != group.docker_version)

@@ -93,8 +93,8 @@ pub(crate) fn refused(refusal: ChangeRefused) -> OperatorError {
             "write the committed value again. A member with another ID starts with an empty volume; to give it this IP \
              address, remove the former member in one commit, and add it in the next"
         }
-        ChangeRefused::ServiceSize { .. } => {
-            "add the script to the group; the page \"Stateful services\" of the documentation describes it"
+        ChangeRefused::EnsembleSize { .. } => {
+            "add the script to the group; the page \"Ensembles\" of the documentation describes it"
         }
         ChangeRefused::Network { .. } => {
             "give the network its former settings, and add a `moved` line if it has another address. To use a new \

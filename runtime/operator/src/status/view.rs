@@ -247,9 +247,9 @@ impl Operator {
             }
         }
         view.remote_controllers = self.route() != Route::Simulated;
-        let services = view.leader_status().map(|status| status.services.clone());
-        if let (Ok(swarm), Some(services)) = (&mut view.swarm, services) {
-            swarm.services = services;
+        let ensembles = view.leader_status().map(|status| status.ensembles.clone());
+        if let (Ok(swarm), Some(ensembles)) = (&mut view.swarm, ensembles) {
+            swarm.ensembles = ensembles;
         }
     }
 

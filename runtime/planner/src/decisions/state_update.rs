@@ -510,7 +510,7 @@ impl<'a> StateUpdate<'a> {
             .stopped_updates
             .retain(|group, _| spec.groups.contains_key(group));
         self.state
-            .services
+            .ensembles
             .retain(|group, _| spec.groups.contains_key(group));
     }
 }

@@ -59,9 +59,9 @@ impl<'s> MemberContext<'s> {
         }
     }
 
-    /// Returns why the service on a machine is not healthy, if it has reported that.
-    pub(crate) fn service_failure(&self, machine: &Machine) -> Option<String> {
-        self.observed.service_on(machine)?.failure.clone()
+    /// Returns why the server on a machine is not healthy, if it has reported that.
+    pub(crate) fn ensemble_failure(&self, machine: &Machine) -> Option<String> {
+        self.observed.ensemble_on(machine)?.failure.clone()
     }
 
     /// Checks that the provider reports the state of each live machine.

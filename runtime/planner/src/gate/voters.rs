@@ -3,22 +3,22 @@
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Address, Approval, Condition, MachineState, NodeId, Operation, Phase, Role, ServiceStage,
+    Address, Approval, Condition, EnsembleStage, MachineState, NodeId, Operation, Phase, Role,
 };
 
 use crate::facts::member::{MemberContext, is_being_demoted};
 use crate::gate::{Cause, Disruption, Gate, Harm};
 use crate::observation::members::NodeHealth;
-use crate::observation::quorum::{ServicePeers, majority};
+use crate::observation::quorum::{EnsemblePeers, majority};
 use crate::step::{Refusal, StepResult, Verdict, refuse, wait_until};
 
 impl<'s> Gate<'_, 's> {
-    /// A majority remains, of the Swarm's voters (I1) or of a stateful service (I28).
+    /// A majority remains, of the Swarm's voters (I1) or of an ensemble (I28).
     pub(super) fn quorum_survives(&self, disruption: &Disruption<'_, 's>) -> StepResult {
         let (facts, member) = (self.facts, disruption.member);
         let (address, voters) = (&member.address, &facts.voters);
         if member.group.role == Role::Stateful {
-            return self.check_service_quorum(disruption);
+            return self.check_ensemble_quorum(disruption);
         }
         if !self.concerns_voter(disruption) {
             return Ok(());
@@ -59,24 +59,24 @@ impl<'s> Gate<'_, 's> {
         disruption.harm == Harm::Demote || self.facts.is_manager(&disruption.member.address)
     }
 
-    fn check_service_quorum(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+    fn check_ensemble_quorum(&self, disruption: &Disruption<'_, 's>) -> StepResult {
         let (facts, member) = (self.facts, disruption.member);
-        if !self.votes_in_service(disruption) {
+        if !self.votes_in_ensemble(disruption) {
             return Ok(());
         }
-        let peers = ServicePeers::of(&member.address, &self.decisions.next_state, facts.observed);
+        let peers = EnsemblePeers::of(&member.address, &self.decisions.next_state, facts.observed);
         if member.node_health() == NodeHealth::Down {
             return peers.check_started().map_err(lacks_quorum);
         }
-        // A service that the file makes this small stops with each replacement.
+        // An ensemble that the file makes this small stops with each replacement.
         if peers.entries <= 2 && peers.entries == member.group.count {
             return Ok(());
         }
         peers.may_stop().map_err(lacks_quorum)
     }
 
-    /// False for a member that has yet to join its service, or is known not to serve again.
-    fn votes_in_service(&self, disruption: &Disruption<'_, 's>) -> bool {
+    /// False for a member that has yet to join its ensemble, or is known not to serve again.
+    fn votes_in_ensemble(&self, disruption: &Disruption<'_, 's>) -> bool {
         let member = disruption.member;
         let is_lost = || {
             matches!(disruption.cause, Cause::Broken | Cause::Decided)
@@ -84,18 +84,17 @@ impl<'s> Gate<'_, 's> {
                 && self.decisions.gets_other_volume(&member.address)
         };
         self.decisions
-            .service_member(member)
-            .is_some_and(|own| own.stage != ServiceStage::Joining && !is_lost())
+            .ensemble_member(member)
+            .is_some_and(|own| own.stage != EnsembleStage::Joining && !is_lost())
     }
 
     /// A voter that answers waits until all others are at rest. Those that are down take turns (I2).
     pub(super) fn one_voter_at_a_time(&self, disruption: &Disruption<'_, 's>) -> StepResult {
         let member = disruption.member;
-        if self.votes_in_service(disruption) && member.node_health() != NodeHealth::Down {
-            let changing = self
-                .decisions
-                .service_peers(member)
-                .find(|(_, peer)| peer.stage == ServiceStage::Joining || peer.removed_by.is_some());
+        if self.votes_in_ensemble(disruption) && member.node_health() != NodeHealth::Down {
+            let changing = self.decisions.ensemble_peers(member).find(|(_, peer)| {
+                peer.stage == EnsembleStage::Joining || peer.removed_by.is_some()
+            });
             return self.wait_for_voter(
                 disruption,
                 self.unhealthy_member(member)
@@ -316,11 +315,11 @@ impl<'s> Gate<'_, 's> {
         )
     }
 
-    /// Another member of the service that is not healthy, or is paused: its operator may stop it.
+    /// Another member of the ensemble that is not healthy, or is paused: its operator may stop it.
     pub(crate) fn unhealthy_member(&self, member: &MemberContext<'s>) -> Option<Address> {
         let mut peers = self
             .decisions
-            .service_peers(member)
+            .ensemble_peers(member)
             .map(|(address, _)| address);
         peers.find(|peer| {
             !self.facts.observed.is_healthy(peer) || self.check_not_paused(peer).is_err()

@@ -295,10 +295,10 @@ pub(crate) fn send_creation(
 /// Returns the IP addresses that only their members may get.
 pub(super) fn reserved_ips<'s>(facts: &'s Facts<'s>) -> Arc<BTreeSet<IpAddr>> {
     let mut reserved_ips = Arc::clone(facts.observed.pinned_ips());
-    // A removed member of a service needs its address until it has left.
+    // A removed member of an ensemble needs its address until it has left.
     for member in facts
         .state
-        .services
+        .ensembles
         .values()
         .flat_map(|members| members.values())
     {

@@ -77,14 +77,14 @@ pub(super) fn wait_for_node<'s>(
 ) -> StepResult {
     let starts = || start_condition(plan.facts, member, machine);
     wait_until(start_left(plan.facts, member, machine), |_| starts())?;
-    let why = match member.service_failure(machine) {
+    let why = match member.ensemble_failure(machine) {
         None => why_not_joined(plan.facts, member, machine),
         Some(why) if operation.is_update() => {
-            format!("its service did not become healthy within `start_timeout`: {why}")
+            format!("its script `health` did not pass within `start_timeout`: {why}")
         }
         // Outside of an update, a member may need hours to copy its data.
         Some(why) if !plan.is_outdated(member) => {
-            return Err(Condition::ServiceNotStarted { why }.into());
+            return Err(Condition::EnsembleMemberNotStarted { why }.into());
         }
         Some(_) if !has_failed_lastingly(plan.facts, member) => return Err(starts().into()),
         Some(_) => {

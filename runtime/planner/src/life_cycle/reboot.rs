@@ -1,4 +1,4 @@
-//! The reboot of a machine whose node or service is down. If that does not help, the machine is
+//! The reboot of a machine whose node or server is down. If that does not help, the machine is
 //! replaced.
 //!
 //! An operation records the reboot before it is sent. It counts as done only after the provider has
@@ -23,7 +23,7 @@ use crate::step::{Refusal, StepResult};
 /// Number of reboots without an answer after which a machine is replaced.
 const MAX_UNCONFIRMED: u32 = 2;
 
-/// Reboots a machine without an operation, after its node or service was down for the grace period.
+/// Reboots a machine without an operation, after its node or server was down for the grace period.
 pub(super) fn repair_node<'s>(
     plan: &mut PlanBuilder<'s>,
     member: &MemberContext<'s>,
@@ -42,8 +42,8 @@ pub(super) fn repair_node<'s>(
     ) && !left.is_zero()
     {
         let grace_left = time_to_repair(plan, member, left)?;
-        return Err(match member.service_failure(machine) {
-            Some(why) => Condition::ServiceDown {
+        return Err(match member.ensemble_failure(machine) {
+            Some(why) => Condition::EnsembleMemberDown {
                 why,
                 grace_left: Some(grace_left),
             }
@@ -96,7 +96,7 @@ pub(super) fn reboot_now<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<
         .gate()
         .admit(Disruption::new(Harm::Reboot, Cause::Down, member))?;
     let what = if member.group.role == Role::Stateful {
-        "service"
+        "server"
     } else {
         "node"
     };

@@ -32,9 +32,9 @@ pub(super) fn start_condition<'s>(
 ) -> Condition {
     if member.group.role == Role::Stateful {
         let why = member
-            .service_failure(machine)
+            .ensemble_failure(machine)
             .unwrap_or_else(|| "its machine has not reported yet".to_owned());
-        Condition::ServiceDown {
+        Condition::EnsembleMemberDown {
             why,
             grace_left: None,
         }

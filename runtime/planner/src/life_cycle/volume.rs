@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Approval, BootReport, Condition, Machine, Node, Operation, OperationKind, Role,
-    ServiceStage, Token, Volume, VolumeSource, VolumeSpec,
+    Action, Approval, BootReport, Condition, EnsembleStage, Machine, Node, Operation,
+    OperationKind, Role, Token, Volume, VolumeSource, VolumeSpec,
 };
 
 use crate::builder::PlanBuilder;
@@ -14,7 +14,7 @@ use crate::facts::member::MemberContext;
 use crate::gate::Cause;
 use crate::life_cycle::create::count_failure;
 use crate::life_cycle::demote::demote_lost;
-use crate::life_cycle::ensemble::{former_volume, join_service, keep_service_data};
+use crate::life_cycle::ensemble::{former_volume, join_ensemble, keep_ensemble_data};
 use crate::life_cycle::join::remove_gone_node;
 use crate::life_cycle::terminate::replace;
 use crate::observation::members::NodeHealth;
@@ -50,10 +50,10 @@ pub(super) fn prepare_volume<'s>(
         // follows.
         restore = None;
     }
-    // The data of a member that left its service is of no use when it joins again.
+    // The data of a member that left its ensemble is of no use when it joins again.
     let joined = plan
-        .service_member(context)
-        .filter(|member| member.stage == ServiceStage::Joining);
+        .ensemble_member(context)
+        .filter(|member| member.stage == EnsembleStage::Joining);
     let is_replaced =
         restore.is_some() || plan.is_approved(&Approval::ReplaceVolume(address.clone()));
     let Some(volume) = context.observed.volume() else {
@@ -71,7 +71,7 @@ pub(super) fn prepare_volume<'s>(
                 return Ok(Progress::Sent);
             }
             if restore.is_none() {
-                join_service(plan, context, operation.generation);
+                join_ensemble(plan, context, operation.generation);
             }
         }
         create_volume(plan, context, operation)?;
@@ -108,7 +108,7 @@ pub(super) fn prepare_volume<'s>(
         )?;
     } else if restore.is_some() {
         plan.state_mut().end_order(address);
-        keep_service_data(plan, context);
+        keep_ensemble_data(plan, context);
     } else if is_replaced {
         // An approval to rejoin stays: the volume may be from a snapshot that the operator gave
         // up.
@@ -240,8 +240,8 @@ pub(super) fn add_volume_step<'s>(
 /// True if a member without a volume had one with state: the Swarm, the provider or the cluster
 /// state remembers it.
 fn has_lost_volume<'s>(plan: &PlanBuilder<'s>, context: &MemberContext<'s>) -> bool {
-    if let Some(member) = plan.service_member(context) {
-        return member.stage == ServiceStage::Joined;
+    if let Some(member) = plan.ensemble_member(context) {
+        return member.stage == EnsembleStage::Joined;
     }
     !context.observed.nodes.is_empty()
         || plan.is_approved(&Approval::Rejoin(context.address.clone()))

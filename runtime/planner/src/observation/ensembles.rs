@@ -5,37 +5,37 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use kit_model::{
-    Address, BootReport, ClusterState, GroupSpec, Membership, ServiceMember, ServiceReport,
-    ServiceStage, Spec,
+    Address, BootReport, ClusterState, EnsembleMember, EnsembleReport, EnsembleStage, GroupSpec,
+    Membership, Spec,
 };
 
-use crate::observation::quorum::service_address;
+use crate::observation::quorum::ensemble_address;
 
-/// Member that leaves a service.
+/// Member that leaves an ensemble.
 pub(crate) struct Removal {
     pub(crate) address: Address,
-    pub(crate) member: ServiceMember,
+    pub(crate) member: EnsembleMember,
     /// Healthy member whose machine removes it.
     pub(crate) by: Address,
     pub(crate) by_ip: IpAddr,
 }
 
-/// Returns the members of the service of `address`, for the orders of its machine. `None` if
-/// the service does not have this member, or its join is cancelled.
+/// Returns the members of the ensemble of `address`, for the orders of its machine. `None` if
+/// the ensemble does not have this member, or its join is cancelled.
 #[must_use]
 pub fn membership(
     state: &ClusterState,
     spec: &Spec,
-    services: &BTreeMap<Address, ServiceReport>,
+    ensembles: &BTreeMap<Address, EnsembleReport>,
     address: &Address,
 ) -> Option<Membership> {
     let group = spec
         .group_of(address)
-        .filter(|group| group.service.is_some())?;
-    let (id, members) = (address.within_group()?, state.services.get(&group.name)?);
+        .filter(|group| group.ensemble.is_some())?;
+    let (id, members) = (address.within_group()?, state.ensembles.get(&group.name)?);
     let own = members.get(id)?;
-    let is_member = own.stage != ServiceStage::Joining;
-    // A member that has to leave still counts for the quorum of the service, so it must be able to
+    let is_member = own.stage != EnsembleStage::Joining;
+    // A member that has to leave still counts for the quorum of the ensemble, so it must be able to
     // start. One that has yet to join could do so after its removal.
     if !is_member && !stays(group, id, own) {
         return None;
@@ -43,7 +43,7 @@ pub fn membership(
     let is_ordered = |removal: &Removal| {
         removal.by == *address && removal.member.removed_by == Some(removal.by_ip)
     };
-    let removal = next_removal(state, group, services).filter(is_ordered);
+    let removal = next_removal(state, group, ensembles).filter(is_ordered);
     Some(Membership {
         ip: own.ip,
         members: members
@@ -55,35 +55,35 @@ pub fn membership(
     })
 }
 
-/// Returns [`membership`] for all machines of stateful services that reported their state.
+/// Returns [`membership`] for all machines of ensembles that reported their state.
 #[must_use]
 pub fn memberships(
     state: &ClusterState,
     spec: &Spec,
     findings: &[(Address, BootReport)],
 ) -> BTreeMap<Address, Membership> {
-    let services = service_reports(findings);
+    let ensembles = ensemble_reports(findings);
     let of = |address: &Address| {
         Some((
             address.clone(),
-            membership(state, spec, &services, address)?,
+            membership(state, spec, &ensembles, address)?,
         ))
     };
-    services.keys().filter_map(of).collect()
+    ensembles.keys().filter_map(of).collect()
 }
 
-/// Returns the reports about stateful services.
+/// Returns the reports about ensembles.
 #[must_use]
-pub fn service_reports(findings: &[(Address, BootReport)]) -> BTreeMap<Address, ServiceReport> {
+pub fn ensemble_reports(findings: &[(Address, BootReport)]) -> BTreeMap<Address, EnsembleReport> {
     let report = |(address, found): &(Address, BootReport)| match found {
-        BootReport::Service(report) => Some((address.clone(), report.clone())),
+        BootReport::Ensemble(report) => Some((address.clone(), report.clone())),
         _ => None,
     };
     findings.iter().filter_map(report).collect()
 }
 
-/// Returns the next member to remove from a service, while every joined member that stays is
-/// healthy, which proves that the service has a quorum. Members that are down leave first. Others
+/// Returns the next member to remove from an ensemble, while every joined member that stays is
+/// healthy, which proves that the ensemble has a quorum. Members that are down leave first. Others
 /// wait until all new members joined.
 ///
 /// An order may have been carried out already. So it is finished first, even if the revision has
@@ -91,21 +91,21 @@ pub fn service_reports(findings: &[(Address, BootReport)]) -> BTreeMap<Address, 
 pub(crate) fn next_removal(
     state: &ClusterState,
     group: &GroupSpec,
-    services: &BTreeMap<Address, ServiceReport>,
+    ensembles: &BTreeMap<Address, EnsembleReport>,
 ) -> Option<Removal> {
-    let members = state.services.get(&group.name)?;
+    let members = state.ensembles.get(&group.name)?;
     if members.iter().all(|(id, member)| stays(group, id, member)) {
         return None;
     }
     let is_healthy = |address: &Address| {
-        services
+        ensembles
             .get(address)
             .is_some_and(|report| report.failure.is_none())
     };
     let has_joined = |address: &&Address| {
         let member = address.within_group().and_then(|id| members.get(id));
         member.is_some_and(|member| {
-            member.stage == ServiceStage::Joined && member.removed_by.is_none()
+            member.stage == EnsembleStage::Joined && member.removed_by.is_none()
         })
     };
     let joined: Vec<&Address> = group.members.iter().filter(has_joined).collect();
@@ -126,19 +126,19 @@ pub(crate) fn next_removal(
     // A first member that has not started yet needs the same list of members as those that have.
     if members
         .iter()
-        .any(|(id, member)| member.stage == ServiceStage::First && stays(group, id, member))
+        .any(|(id, member)| member.stage == EnsembleStage::First && stays(group, id, member))
     {
         return None;
     }
     let is_complete = joined.len() == group.members.len();
     let all = members
         .iter()
-        .map(|(id, member)| (service_address(group, id), *member));
+        .map(|(id, member)| (ensemble_address(group, id), *member));
     let leaving = all.filter(|(address, member)| {
         member.removed_by.is_some()
             || (!group.members.contains(address) && (is_complete || !is_healthy(address)))
     });
-    let turn = |(address, member): &(Address, ServiceMember)| {
+    let turn = |(address, member): &(Address, EnsembleMember)| {
         (
             member.removed_by.is_none(),
             is_healthy(address),
@@ -156,7 +156,7 @@ pub(crate) fn next_removal(
 }
 
 /// True if the revision has a member, and its removal is not ordered.
-pub(crate) fn stays(group: &GroupSpec, id: &str, member: &ServiceMember) -> bool {
+pub(crate) fn stays(group: &GroupSpec, id: &str, member: &EnsembleMember) -> bool {
     member.removed_by.is_none()
         && group
             .members

@@ -9,7 +9,7 @@ use kit_model::{
     NodeState, Observation, SwarmView,
 };
 
-use crate::observation::ensembles::service_reports;
+use crate::observation::ensembles::ensemble_reports;
 use crate::observation::members::is_unreachable;
 use crate::observation::quorum::updated_manager;
 
@@ -46,7 +46,7 @@ pub fn identify_nodes(swarm: &SwarmView, inventory: &Inventory) -> SwarmView {
     swarm
 }
 
-/// Returns the nodes and services of an observation on the manager `me`, as in [`identify_nodes`].
+/// Returns the nodes and ensembles of an observation on the manager `me`, as in [`identify_nodes`].
 /// If it leads, it knows that the leader's node is its own, even without a record and without
 /// engine labels.
 #[must_use]
@@ -57,7 +57,7 @@ pub fn identify_observed(
     me: &Address,
 ) -> SwarmView {
     let mut swarm = SwarmView {
-        services: service_reports(&seen.boot_reports),
+        ensembles: ensemble_reports(&seen.boot_reports),
         ..identify_nodes(swarm, inventory)
     };
     let is_anonymous_leader = |node: &&mut Node| {

@@ -7,12 +7,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_model::{
-    Address, ClusterState, ContentHash, Inventory, Machine, MachineId, MachineState, Node,
-    NodeRole, NodeState, OwnershipTags, Reachability, RevisionId, Role, ServiceReport, Spec,
+    Address, ClusterState, ContentHash, EnsembleReport, Inventory, Machine, MachineId,
+    MachineState, Node, NodeRole, NodeState, OwnershipTags, Reachability, RevisionId, Role, Spec,
     SwarmView, Token, Volume, VolumeState, Wording,
 };
 
-use crate::observation::quorum::{leaving_service_members, recorded_voters};
+use crate::observation::quorum::{leaving_ensemble_members, recorded_voters};
 
 /// One observation, grouped by address.
 pub(crate) struct ObservedState<'a> {
@@ -33,7 +33,7 @@ pub struct ObservedMember<'a> {
     pub machines: Vec<&'a Machine>,
     pub volumes: Vec<&'a Volume>,
     pub nodes: Vec<&'a Node>,
-    pub(crate) service: Option<&'a ServiceReport>,
+    pub(crate) ensemble: Option<&'a EnsembleReport>,
     /// Its health, once [`ObservedState::health_of`] has assessed it.
     pub(crate) health: OnceCell<Option<MemberHealth>>,
 }
@@ -86,8 +86,8 @@ pub fn observe_members<'a>(
             members.entry(address).or_default().nodes.push(node);
         }
     }
-    for (address, report) in &swarm.services {
-        members.entry(address).or_default().service = Some(report);
+    for (address, report) in &swarm.ensembles {
+        members.entry(address).or_default().ensemble = Some(report);
     }
     members
 }
@@ -180,9 +180,9 @@ impl<'a> ObservedMember<'a> {
                 .filter(|node| node.manager.is_some())
                 .count()
         };
-        let service = || match machine.and_then(|machine| self.service_on(machine)) {
+        let ensemble = || match machine.and_then(|machine| self.ensemble_on(machine)) {
             None => NodeHealth::Missing,
-            Some(ServiceReport { failure: None, .. }) => NodeHealth::Ready,
+            Some(EnsembleReport { failure: None, .. }) => NodeHealth::Ready,
             Some(_) => NodeHealth::Down,
         };
         let node = match machine
@@ -190,7 +190,7 @@ impl<'a> ObservedMember<'a> {
             .map(|node| NodeHealth::of(role, node))
         {
             _ if role == Role::Plain => NodeHealth::NotNeeded,
-            _ if role == Role::Stateful => service(),
+            _ if role == Role::Stateful => ensemble(),
             Some(NodeHealth::Ready) if role == Role::Manager && voters() > 1 => {
                 NodeHealth::StaleVoter
             }
@@ -319,9 +319,9 @@ impl<'a> ObservedMember<'a> {
         })
     }
 
-    /// The report of `machine` about its stateful service.
-    pub(crate) fn service_on(&self, machine: &Machine) -> Option<&'a ServiceReport> {
-        self.service
+    /// The report of `machine` about its ensemble.
+    pub(crate) fn ensemble_on(&self, machine: &Machine) -> Option<&'a EnsembleReport> {
+        self.ensemble
             .filter(|report| report.generation == machine.ownership.generation)
     }
 
@@ -394,7 +394,7 @@ pub(crate) enum VolumeHealth {
     Missing,
 }
 
-/// Swarm node of a machine, or its stateful service.
+/// Swarm node of a machine, or its ensemble.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NodeHealth {
     /// The machine is not part of the Swarm.
@@ -407,10 +407,10 @@ pub(crate) enum NodeHealth {
     NotPromoted,
     /// The Swarm does not report its state, as after an election. Never treated as down.
     Unknown,
-    /// Not ready, or not reachable. Or the service is not healthy.
+    /// Not ready, or not reachable. Or the server is not healthy.
     Down,
     /// The Swarm does not list a node of this machine. Or the machine has not reported the state of
-    /// its service.
+    /// its ensemble.
     Missing,
 }
 
@@ -550,13 +550,13 @@ impl Specs {
         missing.into_iter().cloned().collect()
     }
 
-    /// Returns the history while a manager or a member of a service may be left from it. Only an
+    /// Returns the history while a manager or a member of an ensemble may be left from it. Only an
     /// earlier revision can create its machine again.
     fn unfinished<'a>(&self, state: &'a ClusterState) -> &'a [RevisionId] {
         let has_leavers = self.get(&state.revision).is_some_and(|spec| {
             let mut members = state.voters.members.iter().chain(state.operations.keys());
             members.any(|address| spec.is_in_manager_group(address) && !spec.contains(address))
-                || leaving_service_members(state, spec).next().is_some()
+                || leaving_ensemble_members(state, spec).next().is_some()
         });
         if has_leavers { &state.history } else { &[] }
     }

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use itertools::Itertools as _;
 use kit_model::{
-    Address, ClusterState, Condition, GroupSpec, Inventory, Node, NodeId, Phase, Role,
-    ServiceStage, Spec, SwarmView,
+    Address, ClusterState, Condition, EnsembleStage, GroupSpec, Inventory, Node, NodeId, Phase,
+    Role, Spec, SwarmView,
 };
 
 use crate::observation::members::{NodeHealth, ObservedState};
@@ -145,21 +145,21 @@ fn stale_among(nodes: &[&Node]) -> Vec<NodeId> {
 fn check_majority(role: Role, healthy: u32, entries: u32) -> Result<(), Condition> {
     match majority(entries) {
         needed if healthy >= needed => Ok(()),
-        needed if role == Role::Stateful => Err(Condition::ServiceQuorum { healthy, needed }),
+        needed if role == Role::Stateful => Err(Condition::EnsembleQuorum { healthy, needed }),
         needed => Err(Condition::WouldLoseQuorum { healthy, needed }),
     }
 }
 
-/// The other members of a member's stateful service, without those that have yet to join.
-pub(crate) struct ServicePeers {
-    /// Size of the service, with the member itself.
+/// The other members of a member's ensemble, without those that have yet to join.
+pub(crate) struct EnsemblePeers {
+    /// Size of the ensemble, with the member itself.
     pub(crate) entries: u32,
     healthy: u32,
-    /// Those whose machine may run, and has reported the state of its service.
+    /// Those whose machine may run, and has reported the state of its ensemble.
     started: u32,
 }
 
-impl ServicePeers {
+impl EnsemblePeers {
     pub(crate) fn of(own: &Address, state: &ClusterState, observed: &ObservedState<'_>) -> Self {
         let mut peers = Self {
             entries: 1,
@@ -167,16 +167,20 @@ impl ServicePeers {
             started: 0,
         };
         let name = own.group();
-        let Some((group, members)) = observed.spec.groups.get(name).zip(state.services.get(name))
+        let Some((group, members)) = observed
+            .spec
+            .groups
+            .get(name)
+            .zip(state.ensembles.get(name))
         else {
             return peers;
         };
         for (id, member) in members {
-            if member.stage == ServiceStage::Joining || own.within_group() == Some(id) {
+            if member.stage == EnsembleStage::Joining || own.within_group() == Some(id) {
                 continue;
             }
             peers.entries += 1;
-            if let Some(health) = observed.health_of(&service_address(group, id)) {
+            if let Some(health) = observed.health_of(&ensemble_address(group, id)) {
                 peers.healthy += u32::from(health.is_healthy());
                 peers.started += u32::from(health.may_run() && health.node != NodeHealth::Missing);
             }
@@ -184,12 +188,12 @@ impl ServicePeers {
         peers
     }
 
-    /// Checks that the service keeps its quorum without the member.
+    /// Checks that the ensemble keeps its quorum without the member.
     pub(crate) fn may_stop(&self) -> Result<(), Condition> {
         check_majority(Role::Stateful, self.healthy, self.entries)
     }
 
-    /// Checks that a majority has started, with the member. Until then, the failure of its service
+    /// Checks that a majority has started, with the member. Until then, the failure of its ensemble
     /// says nothing about its machine.
     pub(crate) fn check_started(&self) -> Result<(), Condition> {
         check_majority(Role::Stateful, self.started + 1, self.entries)
@@ -253,8 +257,8 @@ pub(crate) fn recorded_voters(
         .collect()
 }
 
-/// Returns the address of the member `id` of a service, which the revision may have removed.
-pub(crate) fn service_address(group: &GroupSpec, id: &str) -> Address {
+/// Returns the address of the member `id` of an ensemble, which the revision may have removed.
+pub(crate) fn ensemble_address(group: &GroupSpec, id: &str) -> Address {
     let known = group
         .members
         .iter()
@@ -264,19 +268,19 @@ pub(crate) fn service_address(group: &GroupSpec, id: &str) -> Address {
         .unwrap_or_else(|| Address::new(format!("{}.{id}", group.name)))
 }
 
-/// Returns the members that `spec` removes, and that still count for the quorum of their service.
-pub(crate) fn leaving_service_members(
+/// Returns the members that `spec` removes, and that still count for the quorum of their ensemble.
+pub(crate) fn leaving_ensemble_members(
     state: &ClusterState,
     spec: &Spec,
 ) -> impl Iterator<Item = Address> {
     let groups = state
-        .services
+        .ensembles
         .iter()
         .filter_map(|(name, members)| Some((spec.groups.get(name)?, members)));
     groups.flat_map(|(group, members)| {
         members
             .keys()
-            .map(|id| service_address(group, id))
+            .map(|id| ensemble_address(group, id))
             .filter(|address| !group.members.contains(address))
     })
 }

@@ -361,7 +361,7 @@ pub fn order(
     });
     let has_peers = spec
         .group_of(address)
-        .is_some_and(|group| group.service.is_some() && group.count > 1);
+        .is_some_and(|group| group.ensemble.is_some() && group.count > 1);
     let why = match source {
         _ if spec.is_only_manager(address) => {
             "it is the only manager. Change its machine in the file, and run `kitc apply FILE --allow-outage`"
@@ -372,7 +372,7 @@ pub fn order(
         Some(_) if !has_volume => "it has no volume",
         // Its old copy of the data could outvote newer ones.
         Some(VolumeSource::Snapshot(_)) if has_peers => {
-            "it gets its data from the other members of its service"
+            "it gets its data from the other members of its ensemble"
         }
         _ if next.size() > order_limit(spec, address) => {
             "too many orders are open; wait until Kit has carried them out"

@@ -1,7 +1,7 @@
-//! Stateful services, such as etcd. Their members join, stop and leave one at a time, while all
+//! Ensembles, such as etcd. Their members join, stop and leave one at a time, while all
 //! others are healthy.
 //!
-//! A service that gets several members at once, or a longer list of members before its old ones
+//! An ensemble that gets several members at once, or a longer list of members before its old ones
 //! know it, splits or loses its data.
 //!
 //! A member's report is never an order. A removal counts only if the cluster state ordered it from
@@ -9,30 +9,31 @@
 //! operator's approval.
 
 use kit_model::{
-    Address, Approval, Condition, GroupSpec, Machine, Membership, OperationKind, ServiceMember,
-    ServiceStage,
+    Address, Approval, Condition, EnsembleMember, EnsembleStage, GroupSpec, Machine, Membership,
+    OperationKind,
 };
 
 use crate::builder::{PlanBuilder, RESERVED_OPERATIONS};
 use crate::facts::Facts;
 use crate::facts::member::MemberContext;
 use crate::gate::{Cause, Disruption, Harm};
-use crate::life_cycle::ensemble::{former_volume, join_service, others_have_data};
+use crate::life_cycle::ensemble::{former_volume, join_ensemble, others_have_data};
 use crate::life_cycle::plan_member;
 use crate::life_cycle::terminate::terminate;
 use crate::observation::ensembles::{Removal, next_removal, stays};
-use crate::observation::quorum::{leaving_service_members, service_address};
+use crate::observation::quorum::{ensemble_address, leaving_ensemble_members};
 use crate::proposals::groups::update_members;
 use crate::reconcile_state::timers::Timer;
 use crate::step::{StepResult, wait_for};
 
-/// Plans the next steps of a stateful service.
-pub(crate) fn plan_service<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSpec) {
+/// Plans the next steps of an ensemble.
+pub(crate) fn plan_ensemble<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSpec) {
     record_members(plan, group);
     order_removal(plan, group);
     for address in &group.members {
         let context = plan.facts.member(address);
-        if plan.service_member(&context).is_some() || plan.gate().check_not_paused(address).is_err()
+        if plan.ensemble_member(&context).is_some()
+            || plan.gate().check_not_paused(address).is_err()
         {
             plan_member(plan, &context);
         } else {
@@ -43,8 +44,8 @@ pub(crate) fn plan_service<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSpec)
     repair_leaving_members(plan, group);
     let members = plan.members_of(group);
     let has_changed = members.is_none_or(|members| {
-        let changes = |member: &ServiceMember| {
-            member.stage == ServiceStage::Joining || member.removed_by.is_some()
+        let changes = |member: &EnsembleMember| {
+            member.stage == EnsembleStage::Joining || member.removed_by.is_some()
         };
         members.len() != group.members.len() || members.values().any(changes)
     });
@@ -53,7 +54,7 @@ pub(crate) fn plan_service<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSpec)
     }
 }
 
-/// Records who belongs to a service: all members when it is created, later those that join,
+/// Records who belongs to an ensemble: all members when it is created, later those that join,
 /// until another one removed them.
 fn record_members(plan: &mut PlanBuilder<'_>, group: &GroupSpec) {
     let facts = plan.facts;
@@ -61,21 +62,21 @@ fn record_members(plan: &mut PlanBuilder<'_>, group: &GroupSpec) {
         if !facts.inventory.complete {
             return;
         }
-        // If the group existed before, its volumes have the data of the service, and members
+        // If the group existed before, its volumes have the data of the ensemble, and members
         // without one join it.
         let has_data = |address: &&Address| facts.observed.member(address).volume().is_some();
         let returns = group.members.iter().any(|address| has_data(&address));
         let stage = if returns {
-            ServiceStage::Joined
+            EnsembleStage::Joined
         } else {
-            ServiceStage::First
+            EnsembleStage::First
         };
         let since = plan.next_state.generation();
         let member = |address: &Address| {
             let ip = facts.spec.members.get(address)?.ip?;
             Some((
                 address.within_group()?.to_owned(),
-                ServiceMember {
+                EnsembleMember {
                     ip,
                     since,
                     stage,
@@ -89,7 +90,7 @@ fn record_members(plan: &mut PlanBuilder<'_>, group: &GroupSpec) {
             .filter(|address| !returns || has_data(address));
         let members = first.filter_map(member).collect();
         plan.state_mut()
-            .services
+            .ensembles
             .insert(group.name.clone(), members);
         return;
     };
@@ -102,7 +103,7 @@ fn record_members(plan: &mut PlanBuilder<'_>, group: &GroupSpec) {
         // the removed ones.
         members.retain(|id, member| stays(group, id, member));
     }
-    for (by, report) in &facts.swarm.services {
+    for (by, report) in &facts.swarm.ensembles {
         let Some((removed, since)) = &report.removed else {
             continue;
         };
@@ -110,37 +111,37 @@ fn record_members(plan: &mut PlanBuilder<'_>, group: &GroupSpec) {
             let Some(reporter) = by.within_group().and_then(|id| members.get(id)).copied() else {
                 continue;
             };
-            let is_ordered = |member: &ServiceMember| member.removed_by == Some(reporter.ip);
+            let is_ordered = |member: &EnsembleMember| member.removed_by == Some(reporter.ip);
             members.retain(|id, member| {
                 removed.within_group() != Some(id) || member.since != *since || !is_ordered(member)
             });
         }
     }
     for (id, member) in &mut members {
-        let address = service_address(group, id);
+        let address = ensemble_address(group, id);
         // The former machine of a member that joins again may still seem healthy.
         let is_new = |machine: &Machine| machine.ownership.generation >= member.since;
         if facts.observed.is_healthy(&address) && facts.observed.member(&address).live().all(is_new)
         {
-            member.stage = ServiceStage::Joined;
+            member.stage = EnsembleStage::Joined;
         }
     }
     plan.state_mut()
-        .services
+        .ensembles
         .insert(group.name.clone(), members);
 }
 
-/// True if no machine was ever requested for a first member of a service.
+/// True if no machine was ever requested for a first member of an ensemble.
 fn has_never_started<'s>(
     facts: &'s Facts<'s>,
     group: &GroupSpec,
     id: &str,
-    member: &ServiceMember,
+    member: &EnsembleMember,
 ) -> bool {
-    if member.stage != ServiceStage::First || !facts.inventory.complete {
+    if member.stage != EnsembleStage::First || !facts.inventory.complete {
         return false;
     }
-    let address = service_address(group, id);
+    let address = ensemble_address(group, id);
     facts.observed.member(&address).machines.is_empty()
         && !facts.state.failures.contains_key(&address)
         && facts
@@ -160,7 +161,7 @@ fn order_removal(plan: &mut PlanBuilder<'_>, group: &GroupSpec) {
         return;
     }
     let mut members = members.clone();
-    if let Some(removal) = next_removal(&plan.next_state, group, &plan.facts.swarm.services)
+    if let Some(removal) = next_removal(&plan.next_state, group, &plan.facts.swarm.ensembles)
         && !may_be_joining(plan.facts, &removal)
         && let Some(member) = removal
             .address
@@ -171,14 +172,14 @@ fn order_removal(plan: &mut PlanBuilder<'_>, group: &GroupSpec) {
         // Those that have not started yet could no longer start with the first list of members.
         for member in members
             .values_mut()
-            .filter(|member| member.stage == ServiceStage::First)
+            .filter(|member| member.stage == EnsembleStage::First)
         {
             member.removed_by.get_or_insert(removal.by_ip);
         }
     }
     if !members
         .iter()
-        .any(|(id, member)| stays(group, id, member) && member.stage == ServiceStage::Joined)
+        .any(|(id, member)| stays(group, id, member) && member.stage == EnsembleStage::Joined)
     {
         // No member is left to carry out an order.
         members
@@ -186,14 +187,14 @@ fn order_removal(plan: &mut PlanBuilder<'_>, group: &GroupSpec) {
             .for_each(|member| member.removed_by = None);
     }
     plan.state_mut()
-        .services
+        .ensembles
         .insert(group.name.clone(), members);
 }
 
-/// True if a script may still add a member to its service, with orders from before the revision.
+/// True if a script may still add a member to its ensemble, with orders from before the revision.
 fn may_be_joining<'s>(facts: &'s Facts<'s>, removal: &Removal) -> bool {
     let address = &removal.address;
-    removal.member.stage == ServiceStage::Joining
+    removal.member.stage == EnsembleStage::Joining
         && removal.member.removed_by.is_none()
         && !facts
             .left(
@@ -230,7 +231,7 @@ fn start_joining<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) -> 
         plan.facts.check_no_late_machine(&member.address)?;
     }
     let busy = plan
-        .service_peers(member)
+        .ensemble_peers(member)
         .map(|(address, _)| address)
         .find(|peer| member.group.members.contains(peer) && plan.operation(peer).is_some());
     wait_for(
@@ -251,9 +252,9 @@ fn start_joining<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) -> 
         revision,
         RESERVED_OPERATIONS,
     )?;
-    join_service(plan, member, plan.next_state.generation());
+    join_ensemble(plan, member, plan.next_state.generation());
     match permit {
-        Some(permit) => terminate(plan, permit, "it has left the service, and joins again"),
+        Some(permit) => terminate(plan, permit, "it has left the ensemble, and joins again"),
         None => {
             plan_member(plan, member);
             Ok(())
@@ -262,12 +263,12 @@ fn start_joining<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) -> 
 }
 
 /// Repairs the members that the revision removes, as long as no other member can take them out of
-/// the service. Those that stay may need their votes.
+/// the ensemble. Those that stay may need their votes.
 fn repair_leaving_members<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSpec) {
     let (facts, state) = (plan.facts, &*plan.next_state);
-    let by = next_removal(state, group, &facts.swarm.services).map(|removal| removal.by);
+    let by = next_removal(state, group, &facts.swarm.ensembles).map(|removal| removal.by);
     let leaving = Vec::from_iter(
-        leaving_service_members(state, facts.spec).filter(|address| address.group() == group.name),
+        leaving_ensemble_members(state, facts.spec).filter(|address| address.group() == group.name),
     );
     for address in &leaving {
         let former = facts.specs.with_member(facts.state, address);
@@ -279,12 +280,12 @@ fn repair_leaving_members<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSpec) 
         // Only a rollback lets an operator give it another volume.
         let is_lost = member.observed.volume().is_none()
             && plan
-                .service_member(&member)
-                .is_some_and(|own| own.stage == ServiceStage::Joined);
+                .ensemble_member(&member)
+                .is_some_and(|own| own.stage == EnsembleStage::Joined);
         if by.is_none() && member.member.is_some() && needs_work && !is_lost {
             plan_member(plan, &member);
         } else {
-            plan.wait(Some(address), Condition::LeavingService { by: by.clone() });
+            plan.wait(Some(address), Condition::LeavingEnsemble { by: by.clone() });
         }
     }
 }

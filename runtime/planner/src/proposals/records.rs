@@ -41,7 +41,7 @@ pub(crate) fn reset_old_failures(plan: &mut PlanBuilder<'_>) {
     for address in facts.state.failures.keys() {
         let is_removed = !facts.spec.contains(address)
             && facts.state.intent(address).is_none()
-            && plan.service_member(&facts.member(address)).is_none();
+            && plan.ensemble_member(&facts.member(address)).is_none();
         let needed = if facts.is_manager(address) {
             policy.reset_failures_after
         } else {
@@ -111,7 +111,7 @@ pub(crate) fn finish_updates<'s>(plan: &mut PlanBuilder<'s>) {
     // A removed manager that still votes is needed if the quorum is lost, and only the former
     // revision has it.
     let has_vote = |address: &Address| {
-        facts.is_manager(address) || plan.service_member(&facts.member(address)).is_some()
+        facts.is_manager(address) || plan.ensemble_member(&facts.member(address)).is_some()
     };
     let removed: BTreeSet<&str> = facts
         .observed

@@ -53,11 +53,11 @@ pub(crate) fn remove_workers(plan: &mut PlanBuilder<'_>) {
     // A wave first gives its nodes back, or terminates their machines.
     workers.retain(|worker| facts.state.wave_of(&worker.address).is_none());
     workers.retain(|worker| !has_new_slots(plan, worker.address.group()));
-    // Kit repairs the member of a service until it has left.
+    // Kit repairs the member of an ensemble until it has left.
     workers.retain(|worker| {
-        worker.group.service.is_none()
+        worker.group.ensemble.is_none()
             || !facts.spec.groups.contains_key(&worker.group.name)
-            || plan.service_member(worker).is_none()
+            || plan.ensemble_member(worker).is_none()
     });
     // Open operations first, because their number is limited. Slots go from the last one down.
     workers.sort_by_cached_key(|worker| {
@@ -85,9 +85,9 @@ fn end_unused_operations(plan: &mut PlanBuilder<'_>) {
         let observed = facts.observed.member(address);
         let is_unused = observed.machines.is_empty() && observed.nodes.is_empty();
         let is_resource = facts.spec.resource(address).is_some();
-        let is_in_service = facts.spec.group_of(address).is_some()
-            && plan.service_member(&facts.member(address)).is_some();
-        if is_unused && !is_resource && !is_in_service && !facts.spec.contains(address) {
+        let is_in_ensemble = facts.spec.group_of(address).is_some()
+            && plan.ensemble_member(&facts.member(address)).is_some();
+        if is_unused && !is_resource && !is_in_ensemble && !facts.spec.contains(address) {
             let mut result = facts.check_machine_absence(address);
             if operation.request_hash.is_some() {
                 result = result.and_then(|()| facts.check_no_late_machine(address));

@@ -24,7 +24,7 @@ pub(crate) enum Timer {
     /// A member has an operation, or a group has a wave. The level rises with the generation, and
     /// with the phase of a wave.
     Operation,
-    /// The cluster state announces the demotion of a manager, or that a member leaves its service.
+    /// The cluster state announces the demotion of a manager, or that a member leaves its ensemble.
     Demotion,
     /// A node with an operation is paused. It starts again when a service begins to leave the node.
     Paused,

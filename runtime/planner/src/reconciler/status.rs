@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, BlockedCondition, Inventory, RevisionId, ServiceReport, Timestamp, Wording,
+    Address, BlockedCondition, EnsembleReport, Inventory, RevisionId, Timestamp, Wording,
 };
 use serde::{Deserialize, Serialize};
 
@@ -42,8 +42,9 @@ pub struct Status {
     pub steps: Vec<(Address, String, String)>,
     /// Autoscaled groups.
     pub groups: BTreeMap<String, GroupStatus>,
-    /// Reports of the machines of stateful services.
-    pub services: BTreeMap<Address, ServiceReport>,
+    /// Reports of the machines of ensembles.
+    #[serde(rename = "services")]
+    pub ensembles: BTreeMap<Address, EnsembleReport>,
     /// Time of the last plan. Its conditions count from then.
     #[serde(rename = "planned_wall_ms")]
     pub planned_at: Option<Timestamp>,
@@ -88,11 +89,11 @@ impl Reconciler {
             blocked: self.last.plan.blocked.clone(),
             steps: steps.collect(),
             groups: groups.collect(),
-            services: self
+            ensembles: self
                 .last
                 .swarm
                 .as_ref()
-                .map(|swarm| swarm.services.clone())
+                .map(|swarm| swarm.ensembles.clone())
                 .unwrap_or_default(),
             planned_at: self.last.planned.map(|planned| planned.wall),
             converged: self.last.converged,

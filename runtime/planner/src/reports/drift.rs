@@ -203,7 +203,7 @@ fn member_drift(
             Unknown.because("its machine has not reported the state of its service yet")
         }
         (Role::Stateful, _) => {
-            let why = member.service_on(machine)?.failure.as_ref()?;
+            let why = member.ensemble_on(machine)?.failure.as_ref()?;
             NotReady.because(format!("service: {why}"))
         }
         _ if !has_leader => Unknown.because("the Swarm has no leader that reports its nodes"),

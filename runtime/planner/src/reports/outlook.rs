@@ -193,7 +193,7 @@ impl Outlook {
 const fn time_to_step(condition: &Condition) -> Option<Duration> {
     match condition {
         Condition::NodeDown { grace_left: left }
-        | Condition::ServiceDown {
+        | Condition::EnsembleMemberDown {
             grace_left: Some(left),
             ..
         }

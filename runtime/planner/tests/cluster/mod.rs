@@ -11,14 +11,14 @@ use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Action, Address, Amount, Approval, Attachment, Availability, Batch, BootId, BootInstant,
     BootReport, BootStage, Claim, ClusterState, ClusterUid, Consent, Container, ContentHash,
-    ControllerIdentity, DrainHazard, Epoch, Failures, Generation, GroupSpec, HostProblem, HostWork,
-    Inventory, LeaseHolder, LeaseState, LoadBalancer, LocalData, MEMBER_LABEL, Machine, MachineId,
+    ControllerIdentity, DrainHazard, EnsembleMember, EnsembleReport, EnsembleScripts, EnsembleSpec,
+    EnsembleStage, Epoch, Failures, Generation, GroupSpec, HostProblem, HostWork, Inventory,
+    LeaseHolder, LeaseState, LoadBalancer, LocalData, MEMBER_LABEL, Machine, MachineId,
     MachineState, ManagerStatus, MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now,
     Operation, OperationKind, OwnershipTags, Phase, Plan, Policy, PublishedPort, Reachability,
-    Readiness, RevisionId, Role, START_FIRST, ServiceChange, ServiceHarm, ServiceMember,
-    ServiceMode, ServiceReport, ServiceScripts, ServiceShortage, ServiceSpec, ServiceStage,
-    SnapshotPolicy, Spec, StoppedUpdate, SwarmService, SwarmView, Task, TaskState, Timestamp,
-    Token, TrafficReport, UnmanagedResource, Volume, VolumeId, VolumeState, Workload,
+    Readiness, RevisionId, Role, START_FIRST, ServiceChange, ServiceHarm, ServiceMode,
+    ServiceShortage, SnapshotPolicy, Spec, StoppedUpdate, SwarmService, SwarmView, Task, TaskState,
+    Timestamp, Token, TrafficReport, UnmanagedResource, Volume, VolumeId, VolumeState, Workload,
 };
 use kit_planner::{ReconcileState, Specs, machine_request, plan};
 
@@ -111,7 +111,7 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         window: None,
         readiness: None,
         docker_version: None,
-        service: None,
+        ensemble: None,
         autoscale: None,
     };
     Spec {
@@ -239,7 +239,7 @@ fn member_of(workers: &GroupSpec, address: &Address) -> MemberSpec {
     }
 }
 
-/// Adds the stateful service `store`.
+/// Adds the ensemble `store`.
 fn add_service(spec: &mut Spec, members: u32) {
     let workers = spec.groups["workers"].clone();
     let addresses: Vec<Address> = (1..=members)
@@ -249,9 +249,9 @@ fn add_service(spec: &mut Spec, members: u32) {
         spec.members
             .insert(address.clone(), member_of(&workers, address));
     }
-    let service = ServiceSpec {
+    let service = EnsembleSpec {
         data: "/data".to_owned(),
-        scripts: ServiceScripts::default(),
+        scripts: EnsembleScripts::default(),
     };
     let store = GroupSpec {
         name: "store".to_owned(),
@@ -260,7 +260,7 @@ fn add_service(spec: &mut Spec, members: u32) {
         members: addresses,
         max_unavailable: Amount::Count(1),
         grace: Duration::from_mins(1),
-        service: Some(Arc::new(service)),
+        ensemble: Some(Arc::new(service)),
         ..workers
     };
     spec.groups.insert("store".to_owned(), store);
@@ -322,12 +322,12 @@ impl TestCluster {
             });
         }
         if address.group() == "store" {
-            let report = ServiceReport {
+            let report = EnsembleReport {
                 generation: Generation(0),
                 failure: None,
                 removed: None,
             };
-            self.swarm.services.insert(address.clone(), report);
+            self.swarm.ensembles.insert(address.clone(), report);
             return;
         }
         self.swarm
@@ -918,34 +918,34 @@ impl TestCluster {
                     let ip = ip_of(&Address::new(format!("store.{id}"))).expect("an IP address");
                     (
                         (*id).to_owned(),
-                        ServiceMember {
+                        EnsembleMember {
                             ip,
                             since: Generation(0),
-                            stage: ServiceStage::Joined,
+                            stage: EnsembleStage::Joined,
                             removed_by: None,
                         },
                     )
                 };
                 self.state
-                    .services
+                    .ensembles
                     .insert("store".to_owned(), words[1..].iter().map(member).collect());
             }
             "joining" => {
-                let members = self.state.services.get_mut("store").expect("a service");
+                let members = self.state.ensembles.get_mut("store").expect("a service");
                 let member = members.get_mut(words[1]).expect("a member");
-                member.stage = ServiceStage::Joining;
+                member.stage = EnsembleStage::Joining;
                 member.since = Generation(
                     after("since").map_or(0, |text| text.parse().expect("a generation")),
                 );
             }
             "leaving" => {
-                let members = self.state.services.get_mut("store").expect("a service");
+                let members = self.state.ensembles.get_mut("store").expect("a service");
                 let remover = members[after("by").expect("a remover")].ip;
                 members.get_mut(words[1]).expect("a member").removed_by = Some(remover);
             }
             "silent" => {
                 for word in &words[1..] {
-                    self.swarm.services.remove(&Address::from(*word));
+                    self.swarm.ensembles.remove(&Address::from(*word));
                 }
             }
             "without" => {
@@ -956,7 +956,7 @@ impl TestCluster {
                 group.count -= 1;
             }
             "service" => {
-                let report = self.swarm.services.get_mut(&address(1)).expect("a report");
+                let report = self.swarm.ensembles.get_mut(&address(1)).expect("a report");
                 match words[2] {
                     "down" => report.failure = Some("the script `health` failed".to_owned()),
                     "removed" => report.removed = Some((address(3), Generation(0))),
@@ -1518,13 +1518,13 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
         );
     }
     for (group, members) in after
-        .services
+        .ensembles
         .iter()
-        .filter(|(group, members)| before.services.get(*group) != Some(*members))
+        .filter(|(group, members)| before.ensembles.get(*group) != Some(*members))
     {
-        let member = |(id, member): (&String, &ServiceMember)| match member.stage {
+        let member = |(id, member): (&String, &EnsembleMember)| match member.stage {
             _ if let Some(ip) = member.removed_by => format!("{id} (removed by {ip})"),
-            ServiceStage::Joined => id.clone(),
+            EnsembleStage::Joined => id.clone(),
             stage => format!("{id} ({stage:?})"),
         };
         let _ = writeln!(

@@ -38,7 +38,7 @@ impl Launch<'_> {
         self.boot.address.host_name()
     }
 
-    /// Returns the directory for its volume: that of its stateful service, or else Docker's.
+    /// Returns the directory for its volume: that of its ensemble, or else Docker's.
     #[must_use]
     pub fn mount_point(&self) -> &str {
         self.boot.data.as_deref().unwrap_or(ENGINE_STATE)

@@ -20,7 +20,7 @@ mod records;
 mod settings;
 mod swarm;
 
-pub use cloud::{CallStep, CloudFault, InjectError, ServiceDisk, SimCloud, SimNode, Violation};
+pub use cloud::{CallStep, CloudFault, EnsembleDisk, InjectError, SimCloud, SimNode, Violation};
 pub use metadata::SimSource;
 pub use random::Random;
 pub use records::{Disk, Engine, Sender, SimMachine, SimVolume, SimVolumeState};

@@ -10,7 +10,7 @@ use kit_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::cloud::ServiceDisk;
+use crate::cloud::EnsembleDisk;
 use crate::random::mix;
 
 /// Number in a cloud ID. The order of IDs says nothing about their age.
@@ -114,7 +114,7 @@ pub struct SimMachine {
     pub(crate) node: Option<Key>,
     /// Swarm state on the root disk, if the machine has no volume.
     pub(crate) root: Option<DiskSwarm>,
-    /// Member that this machine removed last from its stateful service, and the generation with
+    /// Member that this machine removed last from its ensemble, and the generation with
     /// which it had joined.
     #[serde(default)]
     pub(crate) removed: Option<(Address, Generation)>,
@@ -142,9 +142,10 @@ pub struct Disk {
     /// Generation of the machine that discarded the state of a removed node.
     #[serde(default)]
     pub(crate) discarded_by: Option<Generation>,
-    /// Data of a stateful service.
+    /// Data of an ensemble.
     #[serde(default)]
-    pub service: Option<ServiceDisk>,
+    #[serde(rename = "service")]
+    pub ensemble: Option<EnsembleDisk>,
 }
 
 /// Volume of the simulated cloud.

@@ -6,7 +6,7 @@ use super::{CheckInput, CheckResult, breach};
 use crate::history::Event;
 
 pub(super) fn i23(input: &CheckInput<'_>) -> CheckResult {
-    super::services::i23(input)?;
+    super::ensembles::i23(input)?;
     match input.event {
         Event::Sending(sent) => {
             let Action::CreateMachine(request) = &sent.call.action else {

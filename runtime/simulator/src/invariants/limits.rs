@@ -276,7 +276,7 @@ fn check_budget(
         updated.extend(&without_successors);
         let is_ready = |address: &Address| {
             input.nodes_at(address).any(|node| node.healthy)
-                || input.cloud.service_of(address).is_some()
+                || input.cloud.ensemble_of(address).is_some()
         };
         let down = down_since
             .iter()

@@ -2,12 +2,12 @@
 //! observations of each actor.
 
 mod discard;
+mod ensembles;
 mod lease;
 mod limits;
 mod observations;
 mod ownership;
 mod quorum;
-mod services;
 
 use std::sync::Arc;
 
@@ -102,7 +102,7 @@ invariants! {
     "I25" "the repair of a manager waits for workers" quorum::i25;
     "I26" "a drain by Kit that takes more tasks of a service than its budget" elsewhere;
     "I27" "a worker that Kit made a voter" quorum::i27;
-    "I28" "a stateful service split in two, or stopped by Kit" services::i28;
+    "I28" "an ensemble split in two, or stopped by Kit" ensembles::i28;
     "I29" "the data of a service deleted or left behind by Kit without consent" elsewhere;
     "I30" "a command of an operator that no fault justifies" elsewhere;
     "I31" "a paused member stopped, or a voter stopped while another one is paused" quorum::i31;

@@ -341,26 +341,26 @@ pub(super) fn i27(input: &CheckInput<'_>) -> CheckResult {
     }
 }
 
-/// Checks that no member is ordered out of a service while one that stays is paused.
+/// Checks that no member is ordered out of an ensemble while one that stays is paused.
 fn check_removal_orders(
     input: &CheckInput<'_>,
     old: &ClusterState,
     new: &ClusterState,
 ) -> CheckResult {
     let is_leaving = |state: &ClusterState, group: &str, id: Option<&str>| {
-        let member = id.and_then(|id| state.services.get(group)?.get(id));
+        let member = id.and_then(|id| state.ensembles.get(group)?.get(id));
         member.is_none_or(|member| member.removed_by.is_some())
     };
     for paused in new.paused_members.keys() {
         let group = paused.group();
-        let mut members = new.services.get(group).into_iter().flatten();
+        let mut members = new.ensembles.get(group).into_iter().flatten();
         if let Some((id, _)) = members
             .find(|(id, member)| member.removed_by.is_some() && !is_leaving(old, group, Some(id)))
             && !is_leaving(new, group, paused.within_group())
-            && input.cloud.service_of(paused).is_some()
+            && input.cloud.ensemble_of(paused).is_some()
         {
             return Err(breach!(
-                "{group}.{id} has to leave its service while {paused} is paused"
+                "{group}.{id} has to leave its ensemble while {paused} is paused"
             ));
         }
     }
@@ -388,10 +388,10 @@ pub(super) fn i31(input: &CheckInput<'_>) -> CheckResult {
         let report = view
             .swarm
             .as_ref()
-            .and_then(|swarm| swarm.services.get(address));
+            .and_then(|swarm| swarm.ensembles.get(address));
         view.nodes_of(address).any(Node::is_healthy_voter)
             || (report.is_some_and(|report| report.failure.is_none())
-                && input.cloud.service_of(address).is_some())
+                && input.cloud.ensemble_of(address).is_some())
     };
     match state
         .paused_members

@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kit_model::{
-    Address, BootId, BootInstant, Call, ClusterState, ControllerIdentity, Effect, Event, Inventory,
-    MachineId, Now, RevisionId, ServiceReport, SwarmView, Timestamp, Versioned, millis,
+    Address, BootId, BootInstant, Call, ClusterState, ControllerIdentity, Effect, EnsembleReport,
+    Event, Inventory, MachineId, Now, RevisionId, SwarmView, Timestamp, Versioned, millis,
 };
 use kit_planner::{Reconciler, Specs, identify_nodes, identify_observed, plan};
 
@@ -80,7 +80,7 @@ pub(super) struct Controller {
 pub(super) struct ListedNodes {
     pub(super) inventory: Arc<Inventory>,
     pub(super) swarm: Arc<SwarmView>,
-    pub(super) services: BTreeMap<Address, ServiceReport>,
+    pub(super) ensembles: BTreeMap<Address, EnsembleReport>,
     pub(super) identified: OnceLock<Arc<SwarmView>>,
 }
 
@@ -118,7 +118,7 @@ impl Running {
         let swarm = self.nodes.as_ref().map(|nodes| {
             let identify = || {
                 Arc::new(SwarmView {
-                    services: nodes.services.clone(),
+                    ensembles: nodes.ensembles.clone(),
                     ..identify_nodes(&nodes.swarm, &nodes.inventory)
                 })
             };

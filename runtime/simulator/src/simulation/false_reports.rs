@@ -20,7 +20,7 @@ impl Simulation {
         let turn = usize::try_from(self.at.as_millis() / millis(SAME_REPORT_FOR)).unwrap_or(0);
         for liar in &self.liars {
             let mut reports = seen.boot_reports.iter_mut();
-            if let Some((_, BootReport::Service(report))) =
+            if let Some((_, BootReport::Ensemble(report))) =
                 reports.find(|(address, _)| address == liar)
             {
                 report.removed = false_removal(&state.value, liar, turn).or(report.removed.take());
@@ -46,13 +46,13 @@ impl Simulation {
     }
 }
 
-/// Returns another member of the service of `liar`, which `liar` has no order to remove.
+/// Returns another member of the ensemble of `liar`, which `liar` has no order to remove.
 fn false_removal(
     state: &ClusterState,
     liar: &Address,
     turn: usize,
 ) -> Option<(Address, Generation)> {
-    let members = state.services.get(liar.group())?;
+    let members = state.ensembles.get(liar.group())?;
     let own_ip = members.get(liar.within_group()?)?.ip;
     let (id, victim) = members.iter().nth(turn % members.len())?;
     let is_false = victim.ip != own_ip && victim.removed_by != Some(own_ip);

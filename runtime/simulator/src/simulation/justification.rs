@@ -88,7 +88,7 @@ impl Simulation {
             .any(|(index, fault)| match fault.kind {
                 FaultKind::RotateCa => true,
                 FaultKind::Cut | FaultKind::Isolate if may_miss_removal => true,
-                // A member that has left its service can return only with an empty volume.
+                // A member that has left its ensemble can return only with an empty volume.
                 FaultKind::Rollback => is_stateful,
                 kind => {
                     (kind.loses_state()

@@ -162,9 +162,9 @@ pub(crate) struct Simulation {
     moments: Vec<Moment>,
     /// [`SimCloud::changes`], and [`SimCloud::next_change_at`] after them.
     next_change: (u64, Timestamp),
-    /// Version of the cluster state and [`SimCloud::changes`] when stateful services last got their
+    /// Version of the cluster state and [`SimCloud::changes`] when ensembles last got their
     /// orders.
-    services_ordered: Option<(StateVersion, u64)>,
+    ensembles_ordered: Option<(StateVersion, u64)>,
     /// Members that send false reports.
     liars: BTreeSet<Address>,
     /// Members without a running Docker Engine.
@@ -220,7 +220,7 @@ impl Simulation {
             seed,
             moments: Vec::new(),
             next_change: (0, Timestamp::ZERO),
-            services_ordered: None,
+            ensembles_ordered: None,
             liars: BTreeSet::new(),
             without_docker: BTreeSet::new(),
             failed_workers: BTreeSet::new(),

@@ -8,7 +8,7 @@ use kit_model::{
     EffectId, Event, Inventory, Leadership, Now, Observation, Outcome, RevisionId, Spec,
     StateVersion, StoreError, Timestamp,
 };
-use kit_planner::service_reports;
+use kit_planner::ensemble_reports;
 use kit_sim::{CallStep, CloudFault, Sender};
 
 use super::controller::{ListedNodes, PendingFault, Running};
@@ -186,7 +186,7 @@ impl Simulation {
                 }
                 seen.swarm = Some(swarm.map(Arc::new).map_err(EffectError::new));
                 seen.boot_reports = self.cloud.boot_reports(member);
-                self.order_services(seen);
+                self.order_ensembles(seen);
                 self.falsify_reports(seen);
                 None
             }
@@ -205,9 +205,9 @@ impl Simulation {
         }
     }
 
-    /// Answers the reports of stateful services with their orders, unless they already followed the
+    /// Answers the reports of ensembles with their orders, unless they already followed the
     /// same ones.
-    fn order_services(&mut self, seen: &Observation) {
+    fn order_ensembles(&mut self, seen: &Observation) {
         let Ok(Some(state)) = &seen.cluster_state else {
             return;
         };
@@ -215,9 +215,9 @@ impl Simulation {
             return;
         };
         let inputs = Some((state.version, self.cloud.changes()));
-        if !seen.boot_reports.is_empty() && self.services_ordered != inputs {
-            self.services_ordered = inputs;
-            self.cloud.order_services(&kit_planner::memberships(
+        if !seen.boot_reports.is_empty() && self.ensembles_ordered != inputs {
+            self.ensembles_ordered = inputs;
+            self.cloud.order_ensembles(&kit_planner::memberships(
                 &state.value,
                 spec,
                 &seen.boot_reports,
@@ -672,7 +672,7 @@ fn note_view(running: &mut Running, seen: &Observation, cluster: &SimulatedClust
         running.nodes = Some(ListedNodes {
             inventory: Arc::clone(inventory),
             swarm: Arc::clone(swarm),
-            services: service_reports(&seen.boot_reports),
+            ensembles: ensemble_reports(&seen.boot_reports),
             identified: OnceLock::new(),
         });
     }

@@ -268,7 +268,7 @@ impl Simulation {
             .filter(|it| it.state == MachineState::Running);
         running.any(|machine| match group.role {
             Role::Plain => true,
-            Role::Stateful => self.cloud.service_of(address).is_some(),
+            Role::Stateful => self.cloud.ensemble_of(address).is_some(),
             Role::Worker | Role::Manager => self
                 .cloud
                 .node_of_machine(machine)

@@ -571,7 +571,7 @@ impl Simulation {
         };
         match group.role {
             Role::Plain => true,
-            Role::Stateful => self.cloud.service_of(address).is_some(),
+            Role::Stateful => self.cloud.ensemble_of(address).is_some(),
             Role::Manager | Role::Worker => {
                 self.cloud.node_of_machine(machine).is_some_and(is_ready)
             }

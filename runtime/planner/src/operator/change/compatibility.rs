@@ -201,7 +201,7 @@ fn check_resources(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     Ok(())
 }
 
-/// Refuses another role for a group, and changes of the members of a stateful service that has no
+/// Refuses another role for a group, and changes of the members of an ensemble that has no
 /// script for them.
 fn check_groups(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     for group in new.groups.values() {
@@ -213,7 +213,7 @@ fn check_groups(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
                 group: group.name.clone(),
             });
         }
-        let Some(service) = &group.service else {
+        let Some(ensemble) = &group.ensemble else {
             continue;
         };
         let has_all = |one: &GroupSpec, other: &GroupSpec| {
@@ -222,12 +222,12 @@ fn check_groups(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
                 .iter()
                 .all(|member| one.members.contains(member))
         };
-        let script = match &service.scripts {
+        let script = match &ensemble.scripts {
             scripts if !has_all(known, group) && !scripts.can_grow() => "join",
             scripts if !has_all(group, known) && scripts.get("remove").is_none() => "remove",
             _ => continue,
         };
-        return Err(ChangeRefused::ServiceSize {
+        return Err(ChangeRefused::EnsembleSize {
             group: group.name.clone(),
             script,
         });

@@ -68,12 +68,12 @@ pub enum ChangeRefused {
         /// The changed field.
         field: String,
     },
-    /// A stateful service would get or lose members, and has no script for that.
+    /// An ensemble would get or lose members, and has no script for that.
     #[error(
-        "the members of {group} would change, but its service has no script `{script}` that tells the other members; without it, \
-         the service could lose its data"
+        "the members of {group} would change, but its ensemble has no script `{script}` that tells the other members; without it, \
+         the ensemble could lose its data"
     )]
-    ServiceSize {
+    EnsembleSize {
         group: String,
         /// The missing script.
         script: &'static str,

@@ -283,7 +283,7 @@ pub fn spec(world: &World) -> Spec {
             window: None,
             readiness: None,
             docker_version: None,
-            service: None,
+            ensemble: None,
             autoscale: None,
         };
         (member.group.clone(), group)

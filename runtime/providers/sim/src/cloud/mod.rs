@@ -1,11 +1,11 @@
 //! Simulated cloud: its state, its timers, and requests.
 
 mod boot;
+mod ensembles;
 mod faults;
 mod listing;
 mod machines;
 mod requests;
-mod services;
 mod steps;
 mod truth;
 
@@ -16,9 +16,9 @@ use std::time::Duration;
 use kit_model::{Address, ClusterClaim, Generation, Timestamp, Token, millis};
 use serde::{Deserialize, Serialize};
 
+pub use ensembles::EnsembleDisk;
 pub(crate) use faults::EXPIRED;
 pub use faults::{CloudFault, InjectError};
-pub use services::ServiceDisk;
 pub use steps::CallStep;
 pub use truth::{SimNode, Violation};
 

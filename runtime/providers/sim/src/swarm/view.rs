@@ -208,7 +208,7 @@ impl SimCloud {
             })
             .filter_map(|machine| Some((machine.boot.address.clone(), machine.finding.clone()?)))
             .collect();
-        found.extend(self.service_reports());
+        found.extend(self.ensemble_reports());
         found.extend(self.health_reports());
         found.sort_by(|(one, _), (other, _)| one.cmp(other));
         found

@@ -1,4 +1,4 @@
-//! Stateful services and their volumes: I23, I28.
+//! Ensembles and their volumes: I23, I28.
 
 use kit_model::{Action, Address};
 
@@ -32,7 +32,7 @@ pub(super) fn i28(input: &CheckInput<'_>) -> CheckResult {
     let Some(address) = input.member_of(machine) else {
         return Ok(());
     };
-    let Some((members, others)) = input.cloud.service_of(address) else {
+    let Some((members, others)) = input.cloud.ensemble_of(address) else {
         return Ok(());
     };
     let group = input.planned_spec().and_then(|spec| spec.group_of(address));
@@ -56,7 +56,7 @@ pub(super) fn i28(input: &CheckInput<'_>) -> CheckResult {
     let counts =
         |other: &Address| other.group() == address.group() && other != address && !is_ending(other);
     let seen = swarm
-        .services
+        .ensembles
         .iter()
         .filter(|(other, report)| counts(other) && report.failure.is_none())
         .count();
@@ -64,7 +64,7 @@ pub(super) fn i28(input: &CheckInput<'_>) -> CheckResult {
         return Ok(());
     }
     Err(breach!(
-        "{} for {address} leaves {others} of {members} members of its service",
+        "{} for {address} leaves {others} of {members} members of its ensemble",
         action.verb()
     ))
 }

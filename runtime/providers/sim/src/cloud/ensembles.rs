@@ -1,10 +1,10 @@
-//! Stateful services on simulated machines. They behave like etcd: members that start with the same
+//! Ensembles on simulated machines. They behave like etcd: members that start with the same
 //! list form a cluster, a change of the members needs its quorum, and a member with an empty disk
 //! knows nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kit_model::{Address, BootReport, Membership, ServiceReport};
+use kit_model::{Address, BootReport, EnsembleReport, Membership};
 use serde::{Deserialize, Serialize};
 
 use super::SimCloud;
@@ -12,7 +12,7 @@ use crate::records::{Key, SimMachine};
 
 /// Data of a member on its volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServiceDisk {
+pub struct EnsembleDisk {
     /// The members at the first start. They identify the cluster that has the data.
     cluster: BTreeSet<Address>,
     /// The present members, as this member knows them.
@@ -21,14 +21,14 @@ pub struct ServiceDisk {
     changes: u64,
 }
 
-/// One cluster of a service, with its members that run.
+/// One cluster of an ensemble, with its members that run.
 #[derive(Debug)]
-struct ServiceCluster<'a> {
+struct EnsembleCluster<'a> {
     running: Vec<&'a Address>,
-    newest: &'a ServiceDisk,
+    newest: &'a EnsembleDisk,
 }
 
-impl ServiceCluster<'_> {
+impl EnsembleCluster<'_> {
     /// Number of members that run.
     fn healthy(&self) -> usize {
         self.newest
@@ -51,20 +51,20 @@ impl ServiceCluster<'_> {
 }
 
 impl SimCloud {
-    /// Lets the machines of stateful services follow the orders of the Swarm leader.
-    pub fn order_services(&mut self, orders: &BTreeMap<Address, Membership>) {
+    /// Lets the machines of ensembles follow the orders of the Swarm leader.
+    pub fn order_ensembles(&mut self, orders: &BTreeMap<Address, Membership>) {
         for (address, membership) in orders {
-            let Some((key, volume)) = self.service_machine(address) else {
+            let Some((key, volume)) = self.ensemble_machine(address) else {
                 continue;
             };
-            match self.volumes[&volume].disk.service.clone() {
+            match self.volumes[&volume].disk.ensemble.clone() {
                 None if membership.is_member => {
                     let of_group = |id: &String| Address::new(format!("{}.{id}", address.group()));
                     let members: BTreeSet<Address> =
                         membership.members.keys().map(of_group).collect();
-                    self.write_service(
+                    self.write_ensemble(
                         volume,
-                        ServiceDisk {
+                        EnsembleDisk {
                             cluster: members.clone(),
                             members,
                             changes: 0,
@@ -73,8 +73,8 @@ impl SimCloud {
                 }
                 None => {
                     let add = |members: &mut BTreeSet<Address>| _ = members.insert(address.clone());
-                    if let Some(joined) = self.change_service(address.group(), None, add) {
-                        self.write_service(volume, joined);
+                    if let Some(joined) = self.change_ensemble(address.group(), None, add) {
+                        self.write_ensemble(volume, joined);
                     }
                 }
                 Some(disk) => {
@@ -83,7 +83,7 @@ impl SimCloud {
                     };
                     let remove = |members: &mut BTreeSet<Address>| _ = members.remove(target);
                     if self
-                        .change_service(address.group(), Some(&disk.cluster), remove)
+                        .change_ensemble(address.group(), Some(&disk.cluster), remove)
                         .is_some()
                     {
                         let machine = self.machine_mut(key);
@@ -98,7 +98,7 @@ impl SimCloud {
         let groups: BTreeSet<&str> = orders.keys().map(Address::group).collect();
         for group in groups {
             if self
-                .service_clusters(group)
+                .ensemble_clusters(group)
                 .iter()
                 .filter(|cluster| cluster.has_quorum())
                 .count()
@@ -112,19 +112,19 @@ impl SimCloud {
 
     /// Changes the members of a cluster with a quorum, on all members that run. `first_members`
     /// selects the cluster. Returns the data after the change, or `None` without such a cluster.
-    fn change_service(
+    fn change_ensemble(
         &mut self,
         group: &str,
         first_members: Option<&BTreeSet<Address>>,
         change: impl Fn(&mut BTreeSet<Address>),
-    ) -> Option<ServiceDisk> {
+    ) -> Option<EnsembleDisk> {
         let mut clusters = self
-            .service_clusters(group)
+            .ensemble_clusters(group)
             .into_iter()
-            .filter(ServiceCluster::has_quorum);
+            .filter(EnsembleCluster::has_quorum);
         let cluster = clusters
             .find(|cluster| first_members.is_none_or(|first| *first == cluster.newest.cluster))?;
-        let mut next = ServiceDisk {
+        let mut next = EnsembleDisk {
             changes: cluster.newest.changes + 1,
             ..cluster.newest.clone()
         };
@@ -133,24 +133,24 @@ impl SimCloud {
             let machines: Vec<_> = cluster
                 .running
                 .iter()
-                .filter_map(|member| self.service_machine(member))
+                .filter_map(|member| self.ensemble_machine(member))
                 .collect();
             for (_, volume) in machines {
-                self.write_service(volume, next.clone());
+                self.write_ensemble(volume, next.clone());
             }
         }
         Some(next)
     }
 
-    fn write_service(&mut self, volume: Key, disk: ServiceDisk) {
+    fn write_ensemble(&mut self, volume: Key, disk: EnsembleDisk) {
         if let Some(volume) = self.volumes.get_mut(&volume) {
-            volume.disk.service = Some(disk);
+            volume.disk.ensemble = Some(disk);
         }
         self.touch();
     }
 
-    /// True if the machine runs a stateful service, and reaches the managers.
-    fn runs_service(&self, machine: &SimMachine) -> bool {
+    /// True if the machine runs an ensemble, and reaches the managers.
+    fn runs_ensemble(&self, machine: &SimMachine) -> bool {
         machine.boot.data.is_some()
             && machine.runs()
             && machine.broken.is_none()
@@ -158,24 +158,24 @@ impl SimCloud {
     }
 
     /// Returns the running machine of a member with its volume.
-    fn service_machine(&self, address: &Address) -> Option<(Key, Key)> {
+    fn ensemble_machine(&self, address: &Address) -> Option<(Key, Key)> {
         let mut keys = self.live_keys_at(address);
-        let key = keys.find(|key| self.runs_service(&self.machines[key]))?;
+        let key = keys.find(|key| self.runs_ensemble(&self.machines[key]))?;
         Some((key, self.attached_volume(key)?))
     }
 
-    /// Returns the clusters of a service with members that run.
-    fn service_clusters(&self, group: &str) -> Vec<ServiceCluster<'_>> {
-        let mut clusters: Vec<ServiceCluster<'_>> = Vec::new();
+    /// Returns the clusters of an ensemble with members that run.
+    fn ensemble_clusters(&self, group: &str) -> Vec<EnsembleCluster<'_>> {
+        let mut clusters: Vec<EnsembleCluster<'_>> = Vec::new();
         for (key, machine) in self
             .machines
             .iter()
-            .filter(|(_, machine)| self.runs_service(machine))
+            .filter(|(_, machine)| self.runs_ensemble(machine))
         {
             let address = &machine.ownership.address;
             let disk = self
                 .volume_on(*key)
-                .and_then(|volume| volume.disk.service.as_ref());
+                .and_then(|volume| volume.disk.ensemble.as_ref());
             let Some(disk) = disk.filter(|_| address.group() == group) else {
                 continue;
             };
@@ -189,7 +189,7 @@ impl SimCloud {
                         cluster.newest = disk;
                     }
                 }
-                None => clusters.push(ServiceCluster {
+                None => clusters.push(EnsembleCluster {
                     running: vec![address],
                     newest: disk,
                 }),
@@ -198,38 +198,38 @@ impl SimCloud {
         clusters
     }
 
-    /// Returns the reports of the machines of stateful services.
-    pub(crate) fn service_reports(&self) -> Vec<(Address, BootReport)> {
+    /// Returns the reports of the machines of ensembles.
+    pub(crate) fn ensemble_reports(&self) -> Vec<(Address, BootReport)> {
         let machines = self
             .machines
             .values()
-            .filter(|machine| self.runs_service(machine));
+            .filter(|machine| self.runs_ensemble(machine));
         let mut groups = BTreeMap::new();
         let report = |machine: &SimMachine| {
             let address = &machine.ownership.address;
             let clusters = groups
                 .entry(address.group().to_owned())
-                .or_insert_with(|| self.service_clusters(address.group()));
+                .or_insert_with(|| self.ensemble_clusters(address.group()));
             let is_healthy = clusters.iter().any(|cluster| cluster.is_served_by(address));
             let failure =
                 (!is_healthy).then(|| "the script `health` failed: exit status: 1".to_owned());
             let removed = machine.removed.clone();
-            let report = ServiceReport {
+            let report = EnsembleReport {
                 generation: machine.boot.generation,
                 failure,
                 removed,
             };
-            (address.clone(), BootReport::Service(report))
+            (address.clone(), BootReport::Ensemble(report))
         };
         machines.map(report).collect()
     }
 
-    /// Returns the number of members of the service of `address`, and how many of the others are
+    /// Returns the number of members of the ensemble of `address`, and how many of the others are
     /// healthy. `None` if the member itself is not healthy.
     #[must_use]
-    pub fn service_of(&self, address: &Address) -> Option<(usize, usize)> {
-        self.service_machine(address)?;
-        let clusters = self.service_clusters(address.group());
+    pub fn ensemble_of(&self, address: &Address) -> Option<(usize, usize)> {
+        self.ensemble_machine(address)?;
+        let clusters = self.ensemble_clusters(address.group());
         let cluster = clusters
             .iter()
             .find(|cluster| cluster.is_served_by(address))?;
