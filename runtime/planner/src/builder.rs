@@ -52,6 +52,7 @@ impl<'s> PlanBuilder<'s> {
                 next_state,
                 steps: Vec::new(),
                 wave: Vec::new(),
+                withdrawn: BTreeSet::new(),
                 waiting_managers: BTreeSet::new(),
                 unready_successor: OnceCell::new(),
             },

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_model::{
-    Address, Approval, EnsembleMember, Generation, GroupSpec, Machine, MachineState, Node,
+    Address, Approval, EnsembleMember, Generation, GroupSpec, Machine, MachineState, Node, NodeId,
     Operation, OperationKind, Phase, Step, Volume, VolumeSource,
 };
 
@@ -26,6 +26,8 @@ pub(crate) struct Decisions<'s> {
     pub(crate) steps: Vec<Step>,
     /// Nodes that this plan starts to disrupt voluntarily, in a Swarm with services.
     pub(crate) wave: Vec<&'s Node>,
+    /// Nodes of waves whose readiness ports this plan may close.
+    pub(crate) withdrawn: BTreeSet<&'s NodeId>,
     /// Managers whose next step has to wait.
     pub(crate) waiting_managers: BTreeSet<Address>,
     /// A new worker that is not ready yet, once a removal has asked for it.
@@ -82,7 +84,7 @@ impl<'s> Decisions<'s> {
             .find_map(Approval::restoration)
     }
 
-    /// True if a machine is terminated, or will be soon.
+    /// True if a machine must get no connections: a permit has withdrawn it, or it ends anyway.
     pub(crate) fn is_leaving(&self, machine: &Machine) -> bool {
         let (facts, state, address) = (self.facts, &*self.next_state, &machine.ownership.address);
         let operation = state.operations.get(address);
@@ -98,8 +100,11 @@ impl<'s> Decisions<'s> {
             machine.state,
             MachineState::ShuttingDown | MachineState::Terminated
         ) || matches!(phase, Some(Phase::Drain | Phase::Terminate))
-            || (operation.is_some_and(|operation| operation.kind == OperationKind::Remove)
-                && is_surplus())
+            || operation.is_some_and(|operation| {
+                matches!(operation.phase, Phase::Drain | Phase::Terminate)
+                    && (!facts.spec.contains(address)
+                        || (operation.kind == OperationKind::Remove && is_surplus()))
+            })
             || facts.inventory.ending.contains(&machine.id)
             || operation.is_some_and(|operation| {
                 is_former(operation, machine) || operation.pending_termination.contains(&machine.id)
@@ -165,6 +170,19 @@ impl<'s> Decisions<'s> {
     pub(crate) fn is_standby(&self, node: &Node) -> bool {
         let state = &*self.next_state;
         let is_idle = |address| state.intent(address).is_none();
-        self.facts.can_hold_ip(node) && node.address.as_ref().is_some_and(is_idle)
+        node.address.as_ref().is_some_and(is_idle) && self.keeps_ip(node)
+    }
+
+    /// True if a node can hold a floating IP, and no permit takes it away.
+    pub(crate) fn keeps_ip(&self, node: &Node) -> bool {
+        let operation = node.address.as_ref().and_then(|own| self.operation(own));
+        self.facts.can_hold_ip(node)
+            && !self.withdrawn.contains(&node.id)
+            && !operation.is_some_and(Operation::reboots)
+            && self
+                .facts
+                .data()
+                .machine_of(node)
+                .is_none_or(|machine| !self.is_leaving(machine))
     }
 }

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use kit_model::{
     Address, Availability, ClusterState, Condition, Generation, GroupSpec, Inventory, Machine,
-    MachineRequest, Node, NodeId, Now, OperationKind, Policy, RevisionId, Role, Spec, SwarmView,
-    Token,
+    MachineRequest, Node, NodeId, Now, OperationKind, Phase, Policy, RevisionId, Role, Spec,
+    SwarmView, Token,
 };
 
 use crate::facts::groups::Census;
@@ -134,6 +134,23 @@ impl<'s> Facts<'s> {
             .wave_of(address)
             .map_or(address.as_str(), |wave| &wave.group);
         self.left(Timer::Operation, subject, limit)
+    }
+
+    /// [`Self::left`] from the commit that closed the readiness port of a member or wave.
+    pub(crate) fn port_closed_left(&self, address: &Address, limit: Duration) -> Duration {
+        match self.state.wave_of(address) {
+            Some(_) => self.operation_left(address, limit),
+            // Only this plan closes it.
+            None if !self.spec.contains(address)
+                && self
+                    .state
+                    .intent(address)
+                    .is_some_and(|it| !matches!(it.phase, Phase::Drain | Phase::Terminate)) =>
+            {
+                limit
+            }
+            None => self.left(Timer::PortClosed, address.as_str(), limit),
+        }
     }
 
     /// Progress of the reboot of `address`, and the time since then.

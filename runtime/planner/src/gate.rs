@@ -42,8 +42,10 @@ use crate::step::{StepResult, Verdict, refuse};
 /// Kind of a disruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Harm {
-    /// Open an update or a removal, which takes the machine out of its load balancers.
+    /// Open an update or a removal. Unless a successor comes first, that includes [`Self::Withdraw`].
     Begin,
+    /// Close its readiness port, and take it out of its load balancers. Phase `Drain` records that.
+    Withdraw,
     /// Pause or drain its node.
     Drain,
     /// Give its node the role, the labels and the availability of the file.
@@ -78,8 +80,8 @@ pub(crate) struct Disruption<'m, 's> {
     pub(crate) member: &'m MemberContext<'s>,
     pub(crate) machine: Option<&'s Machine>,
     pub(crate) node: Option<&'s Node>,
-    /// Number of slots that a new wave has so far.
-    wave_size: Option<u32>,
+    /// Number of slots of its wave that count against the budget of the group so far.
+    pub(crate) wave_size: Option<u32>,
 }
 
 /// Proof that all rules allow a disruption in this plan.
@@ -191,7 +193,7 @@ impl<'s> Gate<'_, 's> {
     /// The condition and the verdict of the first rule that refuses.
     pub(crate) fn admit<'m>(&self, disruption: Disruption<'m, 's>) -> StepResult<Permit<'m, 's>> {
         use Cause::{Broken, Decided, Down, Removal, Update};
-        use Harm::{Begin, Demote, Drain, HandOver, Reboot, Settings, Terminate};
+        use Harm::{Begin, Demote, Drain, HandOver, Reboot, Settings, Terminate, Withdraw};
         macro_rules! rules {
             ($($rule:ident: $harms:pat, $causes:pat,)*) => {$(
                 if matches!((disruption.harm, disruption.cause), ($harms, $causes)) {
@@ -210,6 +212,8 @@ impl<'s> Gate<'_, 's> {
             successor_is_likely: Begin,                         Update,
             successors_serve:    Begin,                         Removal,
             group_has_room:      Begin,                         Update | Removal,
+            group_can_spare:     Withdraw,                      Update,
+            successors_remain:   Drain | Terminate,             Update,
             failures_are_few:    Begin | Reboot | Terminate,    Update | Down | Broken,
             failure_is_local:    Reboot | Terminate,            Down,
             host_is_idle:        Drain | Reboot | Terminate,    _,
@@ -220,11 +224,12 @@ impl<'s> Gate<'_, 's> {
             join_is_over:        Terminate,                     Removal | Decided,
             no_service_harmed:   Begin | Drain,                 Update | Removal,
             data_survives:       Begin | Drain | Demote | Settings | Terminate, _,
+            standby_is_ready:    Begin | Withdraw | Drain | Terminate | HandOver, Update | Removal,
             one_wave_at_a_time:  Begin | Drain,                 Update | Removal,
             services_have_room:  Begin | Drain,                 Update | Removal,
             services_survive:    Begin | Drain,                 Update | Removal,
             rollouts_are_over:   Begin | Drain,                 Update | Removal,
-            standby_is_ready:    Begin,                         Update | Removal,
+            standby_is_known:    Begin | Withdraw | Drain | Terminate | HandOver, Update | Removal,
             traffic_has_left:    Drain | Terminate | HandOver,  Update | Removal,
             election_is_safe:    Begin | Demote | HandOver,     Update | Removal,
             node_is_drained:     Terminate,                     Update | Removal | Decided,

@@ -306,6 +306,12 @@ impl ReconcileState {
                 operation.generation.0,
                 now,
             );
+            if !matches!(operation.phase, Phase::Surge | Phase::Demote | Phase::Undo) {
+                let level =
+                    (operation.generation.0 << 1) + u64::from(operation.phase == Phase::Drain);
+                self.timers
+                    .confirm(Timer::PortClosed, address.as_str(), level, now);
+            }
             if operation.phase == Phase::Demote {
                 self.timers
                     .confirm(Timer::Demotion, address.as_str(), 0, now);

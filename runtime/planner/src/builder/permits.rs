@@ -52,8 +52,14 @@ impl<'s> PlanBuilder<'s> {
         let disruption = *permit;
         assert_eq!(disruption.harm, harm, "the permit is for another request");
         let member = disruption.member;
+        let has_surge = member.group.max_surge.of(member.group.count) > 0;
+        if disruption.wave_size.is_some() && (harm == Harm::Withdraw || !has_surge) {
+            self.decisions
+                .withdrawn
+                .extend(disruption.node.map(|node| &node.id));
+        }
         match harm {
-            Harm::Settings => {}
+            Harm::Settings | Harm::Withdraw => {}
             Harm::Begin | Harm::Drain => self.join_wave(&disruption)?,
             Harm::Demote | Harm::Reboot | Harm::Terminate | Harm::HandOver => {
                 // The demotion of a stale voter stops nothing.
@@ -69,6 +75,16 @@ impl<'s> PlanBuilder<'s> {
     /// Counts the start of an update or removal. The caller opens its operation or wave.
     pub(crate) fn begin(&mut self, permit: Permit<'_, 's>) -> StepResult {
         self.redeem(permit, Harm::Begin).map(drop)
+    }
+
+    /// Closes the readiness port of a machine, and takes it out of its load balancers. The slots of
+    /// a wave do that together, once the caller has a permit for each.
+    pub(crate) fn withdraw(&mut self, permit: Permit<'_, 's>) -> StepResult {
+        let address = &self.redeem(permit, Harm::Withdraw)?.member.address;
+        self.decisions
+            .next_state
+            .advance(address, Some(Phase::Drain));
+        Ok(())
     }
 
     /// Moves the tasks off a node. `prepare` returns its next availability, or what it waits for. The

@@ -16,6 +16,10 @@ use crate::reconcile_state::timers::Timer;
 pub(crate) struct Census {
     /// Not healthy, or in an operation.
     pub(crate) unavailable: u32,
+    /// Like `unavailable`, without those whose former machine serves until it has a successor.
+    pub(crate) out_of_service: u32,
+    /// In a wave, with the former machine and without a successor.
+    pub(crate) without_successor: u32,
     /// With a second machine.
     pub(crate) additional: u32,
     /// Down for no reason that Kit knows.
@@ -28,7 +32,16 @@ impl<'s> Facts<'s> {
         let count = || {
             let mut census = Census::default();
             for member in self.members(group) {
-                census.unavailable += u32::from(!is_available(self, &member));
+                if !is_available(self, &member) {
+                    census.unavailable += 1;
+                    census.out_of_service += u32::from(!is_surging(self, &member));
+                }
+                if let Some(wave) = self.state.wave_of(&member.address) {
+                    let newest = member.observed.newest();
+                    census.without_successor += u32::from(
+                        newest.is_some_and(|it| it.ownership.generation < wave.generation),
+                    );
+                }
                 census.additional += u32::from(member.observed.live().nth(1).is_some());
                 census.failed += u32::from(has_failed_unexpectedly(self, &member));
             }
@@ -129,4 +142,19 @@ pub(crate) fn is_in_force(order: &MaintenanceOrder, window: Option<WindowState>)
         (MaintenanceCause::Window(start), Some(WindowState::Open { since, .. })) => start == since,
         (MaintenanceCause::Window(_), _) => false,
     }
+}
+
+/// True if a member serves while Kit creates its successor.
+fn is_surging(facts: &Facts<'_>, member: &MemberContext<'_>) -> bool {
+    let observed = member.observed;
+    facts
+        .state
+        .intent(&member.address)
+        .is_some_and(|it| it.phase == Phase::Surge)
+        && match member.member {
+            Some(_) => facts.observed.is_healthy(&member.address),
+            None => observed
+                .live()
+                .any(|machine| observed.serves(machine, member.group.role)),
+        }
 }

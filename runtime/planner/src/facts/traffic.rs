@@ -5,14 +5,14 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use kit_model::{
-    Address, Condition, MAX_PROBED_PORTS, Machine, Node, NodeId, SwarmService, TaskState,
-    TrafficReport,
+    Address, Condition, MAX_PROBED_PORTS, Machine, Node, NodeId, NodeState, SwarmService,
+    TaskState, TrafficReport,
 };
 
 use crate::facts::Facts;
 use crate::step::StepResult;
 
-/// Maximum time for a deregistration, from the start of the operation.
+/// Maximum time for a deregistration, from the permit for it.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Number of witnesses. With a second one, no single broken node hides a fault.
@@ -38,7 +38,7 @@ impl<'s> Facts<'s> {
                 Some(_) => self.spec.is_target_of(member, address),
                 None => balancer.targets.contains_key(&machine.id),
             };
-            let left = self.operation_left(member, DEREGISTER_TIMEOUT);
+            let left = self.port_closed_left(member, DEREGISTER_TIMEOUT);
             // No other manager could take the connections of the only one.
             if is_target && !left.is_zero() && !self.is_only_manager(member) {
                 return Err(Condition::LeavingLoadBalancer {
@@ -53,8 +53,35 @@ impl<'s> Facts<'s> {
 
     /// True if a node is ready, and reports that it has the floating IP of its group or can take it.
     pub(crate) fn can_hold_ip(&self, node: &Node) -> bool {
-        let report = self.traffic_of(node);
-        node.is_ready() && report.is_some_and(|report| report.serves && report.runs_keepalived)
+        self.traffic_of(node).is_some_and(|report| report.serves) && self.could_hold_ip(node)
+    }
+
+    /// True if a node can hold the floating IP, or could once Kit opens its readiness port.
+    pub(crate) fn could_hold_ip(&self, node: &Node) -> bool {
+        let may_open = || !matches!(self.ports_of(node, &self.mesh_ports()), Ports::Silent(_));
+        node.is_ready()
+            && !self.is_lost(node)
+            && self
+                .traffic_of(node)
+                .is_some_and(|report| report.runs_keepalived && (report.serves || may_open()))
+    }
+
+    /// True while a new leader may still get the first report of a node with the floating IP `ip`.
+    pub(crate) fn awaits_reports(&self, ip: IpAddr) -> bool {
+        let is_unheard = |node: &Node| {
+            node.state != NodeState::Down
+                && !self.is_lost(node)
+                && (!node.is_ready() || self.traffic_of(node).is_none())
+        };
+        let elected_for = self.reconcile_state.elected_for(self.now);
+        !self
+            .timer(self.policy.report_timeout, elected_for)
+            .is_zero()
+            && self
+                .swarm
+                .nodes
+                .iter()
+                .any(|node| self.floating_ip_of(node) == Some(ip) && is_unheard(node))
     }
 
     /// Returns the nodes of the other members to which the revision gives the floating IP `ip`.

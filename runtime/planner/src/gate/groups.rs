@@ -1,6 +1,6 @@
 //! Rules of the gate about a member's group: pauses, windows, its budget, and failures.
 
-use kit_model::{Address, Condition, OperationKind, Phase, Role, WindowState};
+use kit_model::{Address, Condition, Operation, OperationKind, Phase, Role, WindowState};
 
 use crate::facts::groups::is_available;
 use crate::facts::member::MemberContext;
@@ -209,6 +209,45 @@ impl<'s> Gate<'_, 's> {
                 allowed,
             }))
             .map_err(Refusal::for_group)
+    }
+
+    /// Other members may have failed while Kit tried to create the successor (I15).
+    pub(super) fn group_can_spare(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (member, group) = (disruption.member, disruption.member.group);
+        if member.is_manager() || member.observed.live().nth(1).is_some() {
+            return Ok(());
+        }
+        let has_just_left = |(address, before): &(&Address, &Operation)| {
+            address.group() == group.name
+                && before.phase == Phase::Surge
+                && self
+                    .decisions
+                    .operation(address)
+                    .is_some_and(|now| matches!(now.phase, Phase::Drain | Phase::Terminate))
+        };
+        let others = self.facts.state.operations.iter().filter(has_just_left);
+        let unavailable = self.facts.census(group).out_of_service
+            + saturating_count(others.count())
+            + disruption.wave_size.unwrap_or(0);
+        let allowed = group.max_unavailable.of(group.count).max(1);
+        Verdict::GiveWay.refuse((unavailable >= allowed).then_some(Condition::Budget {
+            unavailable,
+            allowed,
+        }))
+    }
+
+    /// A successor may end, and be forgotten, between two plans (I15).
+    pub(super) fn successors_remain(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (facts, member, group) = (self.facts, disruption.member, disruption.member.group);
+        if facts.state.wave_of(&member.address).is_none() {
+            return Ok(());
+        }
+        let unavailable = facts.census(group).without_successor;
+        let allowed = group.max_unavailable.of(group.count).max(1);
+        Verdict::GiveWay.refuse((unavailable > allowed).then_some(Condition::Budget {
+            unavailable,
+            allowed,
+        }))
     }
 
     /// No fourth replacement follows three failed ones (I16).

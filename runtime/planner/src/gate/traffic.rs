@@ -1,5 +1,6 @@
 //! Rules of the gate about traffic: load balancers, rollouts of services, and tasks that start.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use kit_model::{Availability, Condition, Node, TaskState};
@@ -11,24 +12,51 @@ use crate::scheduling::budget::ServiceHealth;
 use crate::step::{StepResult, Verdict, refuse, wait_until};
 
 impl<'s> Gate<'_, 's> {
-    /// Another node can take the floating IP of the group, unless none will remain that could.
+    /// Another node can take the floating IP of the group, unless none will remain that could (I33).
     pub(super) fn standby_is_ready(&self, disruption: &Disruption<'_, 's>) -> StepResult {
-        let (facts, state) = (self.facts, &*self.decisions.next_state);
-        let Some((node, ip)) = disruption.node.zip(disruption.member.group.floating_ip()) else {
-            return Ok(());
-        };
+        let needed = self
+            .without_standby(disruption)
+            .filter(|(node, ip)| self.facts.could_hold_ip(node) && !self.facts.awaits_reports(*ip));
+        Verdict::GiveWay.refuse(needed.map(|(_, ip)| Condition::NoStandby { ip }))
+    }
+
+    /// A new leader has no reports, and must not take that for a node without the floating IP.
+    pub(super) fn standby_is_known(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let unknown = self
+            .without_standby(disruption)
+            .filter(|(_, ip)| self.facts.awaits_reports(*ip));
+        refuse(unknown.map(|(_, ip)| Condition::NoStandby { ip }))
+    }
+
+    /// Returns the node of a disruption with its floating IP, if other members should have a standby
+    /// for that, and have none.
+    fn without_standby(&self, disruption: &Disruption<'_, 's>) -> Option<(&'s Node, IpAddr)> {
+        let (facts, decisions, member) = (self.facts, self.decisions, disruption.member);
+        let (node, ip) = disruption.node.zip(member.group.floating_ip())?;
+        let operation = decisions.operation(&member.address);
+        let former = operation
+            .and_then(|it| it.availability)
+            .unwrap_or(node.availability);
         let remains = |other: &&Node| {
-            let address = other.address.as_ref();
-            address.is_some_and(|address| facts.spec.contains(address))
-                && (other.availability == Availability::Active
-                    || node.availability != Availability::Active
-                    || address.is_some_and(|address| state.intent(address).is_some()))
+            other.address.as_ref().is_some_and(|address| {
+                facts.spec.contains(address)
+                    && (other.availability == Availability::Active
+                        || former != Availability::Active
+                        || decisions.operation(address).is_some())
+            })
         };
         let mut others = facts.peers(node, ip).filter(remains).peekable();
-        let is_safe = !facts.can_hold_ip(node)
-            || others.peek().is_none()
-            || others.any(|other| self.decisions.is_standby(other));
-        refuse((!is_safe).then_some(Condition::NoStandby { ip }))
+        others.peek()?;
+        let successors = member
+            .ready_nodes()
+            .filter(|other| other.id != node.id)
+            .filter(remains);
+        // Members that have begun together must not wait for each other's operations.
+        let has_standby = others.chain(successors).any(|other| match operation {
+            Some(_) => decisions.keeps_ip(other),
+            None => decisions.is_standby(other),
+        });
+        (!has_standby).then_some((node, ip))
     }
 
     /// The same for the successor of a slot, which installs keepalived only after its join. One
@@ -62,7 +90,7 @@ impl<'s> Gate<'_, 's> {
             Some(report) if report.is_withdrawn => readiness.delay,
             _ => readiness.delay + facts.policy.report_timeout,
         };
-        wait_until(facts.operation_left(&member.address, limit), |_| {
+        wait_until(facts.port_closed_left(&member.address, limit), |_| {
             Condition::Withdrawing {
                 port: readiness.port,
             }

@@ -7,15 +7,16 @@
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Condition, ErrorClass, Machine, MachineRequest, Operation, OperationKind, Phase,
-    RevisionId, StoppedUpdate, Token,
+    Action, Condition, ErrorClass, Machine, MachineRequest, Operation, OperationKind, RevisionId,
+    StoppedUpdate, Token,
 };
 
 use crate::builder::PlanBuilder;
 use crate::facts::Facts;
 use crate::facts::member::MemberContext;
+use crate::life_cycle::Cause;
 use crate::life_cycle::create::reserved_ips;
-use crate::life_cycle::drain::update_machine;
+use crate::life_cycle::drain::{update_machine, withdraw};
 use crate::step::{Progress, Refusal, StepResult};
 
 /// Number of refusals of one creation after which Kit tries another way.
@@ -49,7 +50,7 @@ pub(super) fn reserve_successor<'s>(
     match facts.reconcile_state.retries.answer_to(address, &action) {
         // After these refusals, only the end of the former machine makes room.
         Some(Ok(()) | Err(ErrorClass::Quota | ErrorClass::Conflict)) => {
-            plan.state_mut().advance(address, Some(Phase::Drain));
+            withdraw(plan, member, machine, Cause::Update)?;
             update_machine(plan, member, machine)
         }
         _ => plan.add_step(

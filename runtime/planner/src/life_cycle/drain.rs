@@ -27,6 +27,17 @@ use crate::reconcile_state::timers::Timer;
 use crate::scheduling::budget::ServiceHealth;
 use crate::step::{Progress, StepResult};
 
+/// Begins this phase, in which `machine` gets no new connections.
+pub(crate) fn withdraw<'s>(
+    plan: &mut PlanBuilder<'s>,
+    member: &MemberContext<'s>,
+    machine: &'s Machine,
+    cause: Cause,
+) -> StepResult {
+    let disruption = Disruption::new(Harm::Withdraw, cause, member).of_machine(machine);
+    plan.withdraw(plan.gate().admit(disruption)?)
+}
+
 /// Drains the former machine of an update, and then terminates it.
 pub(super) fn update_machine<'s>(
     plan: &mut PlanBuilder<'s>,
@@ -59,13 +70,7 @@ pub(crate) fn vacate<'s>(
     machine: &'s Machine,
     cause: Cause,
 ) -> StepResult<Progress> {
-    // The gate may have closed since the drain began.
-    drop(
-        plan.gate()
-            .admit(Disruption::new(Harm::Drain, cause, member).of_machine(machine))?,
-    );
-    plan.facts.check_deregistered(machine)?;
-    if drain_nodes(plan, member, machine, cause)?.is_sent() {
+    if empty_machine(plan, member, machine, cause)?.is_sent() {
         return Ok(Progress::Sent);
     }
     let returns = plan.facts.spec.contains(&member.address);
@@ -80,6 +85,22 @@ pub(crate) fn vacate<'s>(
         }
     }
     Ok(Progress::Done)
+}
+
+/// Done once no load balancer uses `machine`, and its tasks have stopped.
+pub(super) fn empty_machine<'s>(
+    plan: &mut PlanBuilder<'s>,
+    member: &MemberContext<'s>,
+    machine: &'s Machine,
+    cause: Cause,
+) -> StepResult<Progress> {
+    // The gate may have closed since the drain began.
+    drop(
+        plan.gate()
+            .admit(Disruption::new(Harm::Drain, cause, member).of_machine(machine))?,
+    );
+    plan.facts.check_deregistered(machine)?;
+    drain_nodes(plan, member, machine, cause)
 }
 
 /// Done once the nodes of `machine` pass `Facts::check_empty`.

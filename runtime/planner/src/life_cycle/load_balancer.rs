@@ -37,7 +37,16 @@ fn update_targets_of(
 ) -> StepResult {
     let facts = plan.facts;
     let is_wanted = |machine: &Machine| {
-        facts.spec.is_target_of(&machine.ownership.address, address) && !plan.is_leaving(machine)
+        let member = &machine.ownership.address;
+        // A removed machine serves until the gate lets it go, which may wait for its successors.
+        let was_target = || {
+            balancer.is_registered(&machine.id)
+                || facts
+                    .last_good(member.group())
+                    .is_some_and(|former| former.is_target_of(member, address))
+        };
+        (facts.spec.is_target_of(member, address) || (!facts.spec.contains(member) && was_target()))
+            && !plan.is_leaving(machine)
     };
     let select = |is_due: &dyn Fn(&Machine) -> bool| -> Vec<MachineId> {
         facts

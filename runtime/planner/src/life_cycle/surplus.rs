@@ -8,7 +8,7 @@ use kit_model::{
 use crate::builder::{PlanBuilder, RESERVED_OPERATIONS};
 use crate::facts::member::MemberContext;
 use crate::gate::{Cause, Disruption, Harm};
-use crate::life_cycle::drain::vacate;
+use crate::life_cycle::drain::{vacate, withdraw};
 use crate::life_cycle::start::{start_condition, start_left};
 use crate::life_cycle::terminate::{end_machine, terminate};
 use crate::life_cycle::undo::{restore_availability, undo};
@@ -135,7 +135,7 @@ fn remove_surplus_of_slot<'s>(
             RESERVED_OPERATIONS,
         )?;
     }
-    plan.state_mut().advance(address, Some(Phase::Drain));
+    withdraw(plan, slot, surplus, Cause::Removal)?;
     if vacate(plan, slot, surplus, Cause::Removal)?.is_sent() {
         return Ok(());
     }

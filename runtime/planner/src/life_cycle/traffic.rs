@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use kit_model::{
-    Availability, Condition, GroupSpec, Node, Operation, Phase, ServiceMode, SwarmService,
-    TrafficPlan, Workload,
+    Availability, Condition, GroupSpec, Node, Operation, ServiceMode, SwarmService, TrafficPlan,
+    Workload,
 };
 
 use crate::builder::PlanBuilder;
@@ -113,12 +113,7 @@ pub(crate) fn plan_traffic(plan: &PlanBuilder<'_>) -> TrafficPlan {
                 || operation.availability.is_some()
                 || last_good.is_some_and(|good| *good != operation.revision)
         });
-        let is_leaving = |machine| {
-            operation.is_some_and(|operation| {
-                plan.is_leaving(machine)
-                    || (!facts.spec.contains(address) && operation.phase != Phase::Undo)
-            })
-        };
+        let is_leaving = |machine| operation.is_some() && plan.is_leaving(machine);
         let serves = match (machine, facts.traffic_of(node)) {
             (None, _) => None,
             (Some(machine), _) if is_leaving(machine) => Some(false),

@@ -104,7 +104,7 @@ fn can_give_way<'s>(plan: &PlanBuilder<'s>, member: &MemberContext<'s>) -> bool 
         member.ready_node().is_some()
     };
     serves
-        && (matches!(operation.phase, Phase::Drain | Phase::Demote)
+        && (matches!(operation.phase, Phase::Surge | Phase::Drain | Phase::Demote)
             || (!facts.spec.contains(address) && facts.is_stable(address)))
 }
 

@@ -25,7 +25,7 @@ use crate::gate::{Cause, Disruption, Harm};
 use crate::life_cycle::batch::{ranges, reproduces_batch};
 use crate::life_cycle::capacity::REFUSALS;
 use crate::life_cycle::create::send_creation;
-use crate::life_cycle::drain::drain_nodes;
+use crate::life_cycle::drain::{drain_nodes, empty_machine};
 use crate::life_cycle::join::{is_proven, remove_gone_node, stop_at_silent_node};
 use crate::life_cycle::load_balancer::check_registered;
 use crate::life_cycle::node_settings::change_node;
@@ -40,7 +40,6 @@ use crate::life_cycle::tasks::{
 use crate::life_cycle::terminate::end_machine;
 use crate::life_cycle::traffic::port_failure;
 use crate::life_cycle::undo::{finish_step, restore_availability};
-use crate::observation::saturating_count;
 use crate::reconcile_state::timers::Timer;
 use crate::repair;
 use crate::step::{Progress, Refusal, StepResult};
@@ -94,18 +93,13 @@ pub(crate) fn continue_removed_waves(plan: &mut PlanBuilder<'_>) {
             .get(&wave.group)
             .is_some_and(|group| group.members.is_empty())
         {
-            continue_wave(plan, facts.group_or_removed(&wave.group), wave, 0);
+            continue_wave(plan, facts.group_or_removed(&wave.group), wave);
         }
     }
 }
 
-/// Plans the next steps of a wave. `unavailable` other slots of its group are not healthy.
-pub(crate) fn continue_wave<'s>(
-    plan: &mut PlanBuilder<'s>,
-    group: &'s GroupSpec,
-    wave: &'s Batch,
-    unavailable: u32,
-) {
+/// Plans the next steps of a wave.
+pub(crate) fn continue_wave<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSpec, wave: &'s Batch) {
     let facts = plan.facts;
     let slot = |address: Address| {
         let member = facts.member(&address);
@@ -144,7 +138,7 @@ pub(crate) fn continue_wave<'s>(
             plan.state_mut().set_wave_phase(&wave.group, Phase::Undo);
             Ok(())
         }
-        Phase::Surge => surge(plan, group, wave, &slots, unavailable),
+        Phase::Surge => surge(plan, group, wave, &slots),
         Phase::Drain => drain_wave(plan, group, wave, &slots),
     };
     plan.limit_conditions(reported);
@@ -228,15 +222,7 @@ fn must_cancel<'s>(
     let is_odd = |slot: &WaveSlot<'s>| {
         !facts.spec.contains(&slot.member.address) || slot.member.observed.may_vote()
     };
-    // A successor may end, and be forgotten, between two plans.
-    let uncovered = slots
-        .iter()
-        .filter(|slot| slot.former.is_some() && slot.successor.is_none());
-    let exceeds_budget = wave.phase == Phase::Drain
-        && facts.inventory.complete
-        && saturating_count(uncovered.count()) > group.max_unavailable.of(group.count).max(1);
-    exceeds_budget
-        || creates.is_none_or(|creates| creates.content != group.content)
+    creates.is_none_or(|creates| creates.content != group.content)
         || (group.role == Role::Worker && facts.state.guard.stopped.is_some())
         || plan.stopped_update(group).is_some()
         || slots.iter().any(is_odd)
@@ -248,23 +234,22 @@ fn surge<'s>(
     group: &'s GroupSpec,
     wave: &'s Batch,
     slots: &[WaveSlot<'s>],
-    unavailable: u32,
 ) -> StepResult {
     let facts = plan.facts;
     facts.check_listing()?;
-    let mut sold_out = Vec::new();
-    let (mut refused, mut failed, mut is_waiting) = (Vec::new(), BTreeSet::new(), false);
+    let mut excess = BTreeSet::new();
+    let (mut over_quota, mut failed, mut is_waiting) = (None, BTreeSet::new(), false);
     for slot in slots.iter().filter(|slot| slot.former.is_some()) {
         let address = &slot.member.address;
         let (why, is_tolerated) = match advance_successor(plan, slot, wave) {
             Ok(Successor::Ready) => continue,
             Ok(Successor::SoldOut(why)) => {
                 plan.wait(Some(address), Condition::NoSuccessor { why });
-                sold_out.push(address);
+                excess.insert(address);
                 continue;
             }
             Ok(Successor::OverQuota(why)) => {
-                refused.push((address, why));
+                over_quota.get_or_insert(why);
                 continue;
             }
             Ok(Successor::Ended(why)) => {
@@ -290,31 +275,16 @@ fn surge<'s>(
         drop_slots(plan, wave, slots, &failed);
         return Ok(());
     }
-    if let Some((_, why)) = refused.first() {
+    if let Some(why) = over_quota {
         plan.wait(
             Some(&Address::from(group.name.as_str())),
-            Condition::NoSurge { why: why.clone() },
+            Condition::NoSurge { why },
         );
     }
     if is_waiting {
         return Ok(());
     }
-    // A slot without a successor will be unavailable.
-    let lost = slots
-        .iter()
-        .filter(|slot| slot.former.is_none() && !slot.has_ready_successor())
-        .count();
-    let room = group
-        .max_unavailable
-        .of(group.count)
-        .saturating_sub(unavailable)
-        .saturating_sub(saturating_count(lost));
-    let excess: BTreeSet<&Address> = refused
-        .iter()
-        .skip(room as usize)
-        .map(|(address, _)| *address)
-        .chain(sold_out)
-        .collect();
+    let permitted = withdraw_slots(plan, slots, &mut excess);
     if !excess.is_empty() {
         check_settled(facts, slots)?;
         drop_slots(plan, wave, slots, &excess);
@@ -324,7 +294,38 @@ fn surge<'s>(
     if let Some(slot) = slots.iter().rfind(|slot| slot.has_ready_successor()) {
         check_services_recovered(plan, &slot.member)?;
     }
+    permitted?;
     plan.state_mut().set_wave_phase(&wave.group, Phase::Drain);
+    Ok(())
+}
+
+/// Asks for the permits to close the ports of the former machines, except those in `excess`. A slot
+/// without a successor that must give way is added to these.
+fn withdraw_slots<'a, 's>(
+    plan: &mut PlanBuilder<'s>,
+    slots: &'a [WaveSlot<'s>],
+    excess: &mut BTreeSet<&'a Address>,
+) -> StepResult {
+    let mut unavailable = 0;
+    for slot in slots {
+        let address = &slot.member.address;
+        let Some(former) = slot.former.filter(|_| !excess.contains(address)) else {
+            continue;
+        };
+        let disruption = Disruption::new(Harm::Withdraw, Cause::Update, &slot.member);
+        match plan
+            .gate()
+            .admit(disruption.of_machine(former).in_wave(unavailable))
+        {
+            Err(refusal) if refusal.gives_way() && slot.successor.is_none() => {
+                excess.insert(address);
+            }
+            permit => {
+                plan.withdraw(permit?)?;
+                unavailable += u32::from(slot.successor.is_none());
+            }
+        }
+    }
     Ok(())
 }
 
@@ -546,8 +547,7 @@ fn empty_slot<'s>(plan: &mut PlanBuilder<'s>, slot: &WaveSlot<'s>) -> StepResult
         )?;
         return Ok(Progress::Sent);
     }
-    facts.check_deregistered(former)?;
-    match drain_nodes(plan, member, former, Cause::Update) {
+    match empty_machine(plan, member, former, Cause::Update) {
         Err(Refusal {
             condition: Condition::ServiceBudget { shortage, budget },
             ..

@@ -234,7 +234,7 @@ pub(crate) fn repair_and_update_slots<'s>(plan: &mut PlanBuilder<'s>, group: &'s
 
     // Updates come last, because they count the slots that are being repaired.
     if let Some(wave) = state.waves().find(|wave| wave.group == group.name) {
-        continue_wave(plan, group, wave, missing);
+        continue_wave(plan, group, wave);
     } else if !outdated.is_empty() {
         let result = update_slots(plan, group, outdated);
         plan.report(&group_address, result);

@@ -13,7 +13,7 @@ use crate::facts::Facts;
 use crate::facts::member::MemberContext;
 use crate::gate::{Cause, Disruption, Harm};
 use crate::life_cycle::demote::demote_removed;
-use crate::life_cycle::drain::vacate;
+use crate::life_cycle::drain::{vacate, withdraw};
 use crate::life_cycle::join::remove_node;
 use crate::life_cycle::surplus::discard;
 use crate::life_cycle::terminate::end_machine;
@@ -243,7 +243,7 @@ fn terminate_removed<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>)
             plan.state_mut()
                 .start(address, OperationKind::Remove, &facts.spec.revision, 0)?;
         }
-        plan.state_mut().advance(address, Some(Phase::Drain));
+        withdraw(plan, member, machine, Cause::Removal)?;
         member.check_nodes_known()?;
         if vacate(plan, member, machine, Cause::Removal)?.is_sent() {
             return Ok(());

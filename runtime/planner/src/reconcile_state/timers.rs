@@ -24,6 +24,9 @@ pub(crate) enum Timer {
     /// A member has an operation, or a group has a wave. The level rises with the generation, and
     /// with the phase of a wave.
     Operation,
+    /// The operation of a member is past the phases in which it must get connections. The level
+    /// rises with the generation, and when phase `Drain` begins.
+    PortClosed,
     /// The cluster state announces the demotion of a manager, or that a member leaves its ensemble.
     Demotion,
     /// A node with an operation is paused. It starts again when a service begins to leave the node.

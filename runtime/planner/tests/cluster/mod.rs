@@ -1064,7 +1064,8 @@ impl TestCluster {
                     ),
                     serves: has("serves"),
                     is_withdrawn: has("withdrawn"),
-                    runs_keepalived: has("serves") && !has("without-keepalived"),
+                    runs_keepalived: (has("serves") || has("withdrawn"))
+                        && !has("without-keepalived"),
                     ports: ["answers", "silent"].into_iter().filter_map(port).collect(),
                 };
                 self.swarm.traffic.insert(words[1].into(), report);
