@@ -80,6 +80,8 @@ pub enum Phase {
     /// The former machine stays, and its node gets its availability back.
     #[serde(alias = "cancel")]
     Undo,
+    /// The machine stays, and its node gets labels or an availability that stop some of its tasks.
+    Evict,
 }
 
 /// One operation for many slots of a group, so that thousands of workers need a few bytes. The

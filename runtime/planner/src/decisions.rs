@@ -178,11 +178,29 @@ impl<'s> Decisions<'s> {
         let operation = node.address.as_ref().and_then(|own| self.operation(own));
         self.facts.can_hold_ip(node)
             && !self.withdrawn.contains(&node.id)
-            && !operation.is_some_and(Operation::reboots)
+            && !operation.is_some_and(|it| it.reboots() || it.phase == Phase::Evict)
             && self
                 .facts
                 .data()
                 .machine_of(node)
                 .is_none_or(|machine| !self.is_leaving(machine))
+    }
+
+    /// True if a permit lets the settings of `address` stop tasks.
+    pub(crate) fn is_evicting(&self, address: &Address) -> bool {
+        self.operation(address)
+            .is_some_and(|it| it.phase == Phase::Evict)
+    }
+
+    /// True if a node that is about to lose tasks leaves its floating IP to another one. Without one, it
+    /// keeps its port open, because the routing mesh still answers on it.
+    pub(crate) fn yields_ip(&self, node: &Node) -> bool {
+        let facts = self.facts;
+        node.address
+            .as_ref()
+            .is_some_and(|own| self.is_evicting(own))
+            && facts
+                .floating_ip_of(node)
+                .is_some_and(|ip| facts.peers(node, ip).any(|peer| self.keeps_ip(peer)))
     }
 }

@@ -4,6 +4,7 @@
 pub(crate) mod groups;
 pub(crate) mod member;
 pub(crate) mod services;
+mod settings;
 pub(crate) mod traffic;
 mod waves;
 

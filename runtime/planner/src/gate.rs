@@ -48,8 +48,10 @@ pub(crate) enum Harm {
     Withdraw,
     /// Pause or drain its node.
     Drain,
-    /// Give its node the role, the labels and the availability of the file.
+    /// Give its node the role, the labels and the availability of the file, which stop no task.
     Settings,
+    /// Give its node labels or an availability that stop tasks. Phase `Evict` records that.
+    Evict,
     Demote,
     Reboot,
     Terminate,
@@ -193,7 +195,7 @@ impl<'s> Gate<'_, 's> {
     /// The condition and the verdict of the first rule that refuses.
     pub(crate) fn admit<'m>(&self, disruption: Disruption<'m, 's>) -> StepResult<Permit<'m, 's>> {
         use Cause::{Broken, Decided, Down, Removal, Update};
-        use Harm::{Begin, Demote, Drain, HandOver, Reboot, Settings, Terminate, Withdraw};
+        use Harm::{Begin, Demote, Drain, Evict, HandOver, Reboot, Settings, Terminate, Withdraw};
         macro_rules! rules {
             ($($rule:ident: $harms:pat, $causes:pat,)*) => {$(
                 if matches!((disruption.harm, disruption.cause), ($harms, $causes)) {
@@ -207,14 +209,14 @@ impl<'s> Gate<'_, 's> {
         }
         rules! {
             state_is_known:      Terminate,                     _,
-            member_is_unpaused:  Begin | Reboot | Terminate,    _,
+            member_is_unpaused:  Begin | Reboot | Terminate | Evict, _,
             update_may_start:    Begin,                         Update,
             successor_is_likely: Begin,                         Update,
             successors_serve:    Begin,                         Removal,
             group_has_room:      Begin,                         Update | Removal,
             group_can_spare:     Withdraw,                      Update,
             successors_remain:   Drain | Terminate,             Update,
-            failures_are_few:    Begin | Reboot | Terminate,    Update | Down | Broken,
+            failures_are_few:    Begin | Reboot | Terminate | Evict, Update | Down | Broken,
             failure_is_local:    Reboot | Terminate,            Down,
             host_is_idle:        Drain | Reboot | Terminate,    _,
             quorum_survives:     Begin | Drain | Demote | Reboot | Terminate | HandOver, _,
@@ -222,15 +224,16 @@ impl<'s> Gate<'_, 's> {
             election_is_over:    Reboot | Terminate,            Down,
             only_managers_vote:  Begin | Drain | Demote | Reboot | Terminate | HandOver, _,
             join_is_over:        Terminate,                     Removal | Decided,
-            no_service_harmed:   Begin | Drain,                 Update | Removal,
-            data_survives:       Begin | Drain | Demote | Settings | Terminate, _,
-            standby_is_ready:    Begin | Withdraw | Drain | Terminate | HandOver, Update | Removal,
-            one_wave_at_a_time:  Begin | Drain,                 Update | Removal,
-            services_have_room:  Begin | Drain,                 Update | Removal,
-            services_survive:    Begin | Drain,                 Update | Removal,
-            rollouts_are_over:   Begin | Drain,                 Update | Removal,
-            standby_is_known:    Begin | Withdraw | Drain | Terminate | HandOver, Update | Removal,
-            traffic_has_left:    Drain | Terminate | HandOver,  Update | Removal,
+            no_service_harmed:   Begin | Drain | Evict,         Update | Removal,
+            data_survives:       Begin | Drain | Demote | Settings | Terminate | Evict, _,
+            standby_is_ready:    Begin | Withdraw | Drain | Terminate | HandOver | Evict, Update | Removal,
+            new_place_is_ready:  Evict,                         _,
+            one_wave_at_a_time:  Begin | Drain | Evict,         Update | Removal,
+            services_have_room:  Begin | Drain | Evict,         Update | Removal,
+            services_survive:    Begin | Drain | Evict,         Update | Removal,
+            rollouts_are_over:   Begin | Drain | Evict,         Update | Removal,
+            standby_is_known:    Begin | Withdraw | Drain | Terminate | HandOver | Evict, Update | Removal,
+            traffic_has_left:    Drain | Terminate | HandOver | Evict, Update | Removal,
             election_is_safe:    Begin | Demote | HandOver,     Update | Removal,
             node_is_drained:     Terminate,                     Update | Removal | Decided,
             machine_is_not_own:  Reboot | Terminate,            _,

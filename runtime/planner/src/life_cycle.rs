@@ -4,6 +4,7 @@
 //! creation                                 Create ─► Join ─► end
 //! update    Surge ─► Drain ─► Terminate ─► Create ─► Join ─► end
 //! removal  Demote ─► Drain ─► Terminate ─► end
+//! settings  Evict ─► end
 //! repair   Reboot ─► Rebooted ─► Terminate ─► Create ─► Join ─► end
 //!
 //! a machine that stays after all ─► Undo ─► end     a machine that is gone ─► Create
@@ -46,6 +47,7 @@ use crate::life_cycle::demote::promote;
 use crate::life_cycle::drain::update_machine;
 use crate::life_cycle::host::restart_host;
 use crate::life_cycle::join::{finish_operation, start_machine, wait_for_node};
+use crate::life_cycle::node_settings::evict;
 use crate::life_cycle::reboot::{continue_reboot, repair_node};
 use crate::life_cycle::surplus::remove_surplus;
 use crate::life_cycle::terminate::{end_machine, replace_broken, replace_ending};
@@ -121,7 +123,7 @@ fn step_in_phase<'s>(
     machine: &'s Machine,
     open: Option<(Phase, &Operation)>,
 ) -> StepResult {
-    use Phase::{Create, Demote, Drain, Join, Reboot, Rebooted, Surge, Terminate, Undo};
+    use Phase::{Create, Demote, Drain, Evict, Join, Reboot, Rebooted, Surge, Terminate, Undo};
     let operation = open.map(|(_, operation)| operation);
     let is_ready = match (member.node_health(), member.observed.node_of(machine)) {
         (NodeHealth::NotPromoted, Some(node)) => return promote(plan, member, node, machine),
@@ -161,6 +163,7 @@ fn step_in_phase<'s>(
             undo(plan, member)
         }
         (Some((Drain, _)), _) => update_machine(plan, member, machine),
+        (Some((Evict, _)), _) => evict(plan, member),
         // The revision has a removed manager again.
         (Some((Demote | Undo, _)), _) => undo(plan, member),
         (Some((Reboot | Rebooted, _)), false) => continue_reboot(plan, member, machine),

@@ -312,6 +312,12 @@ impl ReconcileState {
                 self.timers
                     .confirm(Timer::PortClosed, address.as_str(), level, now);
             }
+            if operation.phase == Phase::Evict {
+                for node in observed.member(address).nodes.iter() {
+                    self.timers
+                        .confirm(Timer::Evicting, node.id.as_str(), node.version, now);
+                }
+            }
             if operation.phase == Phase::Demote {
                 self.timers
                     .confirm(Timer::Demotion, address.as_str(), 0, now);

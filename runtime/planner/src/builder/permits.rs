@@ -50,7 +50,13 @@ impl<'s> PlanBuilder<'s> {
     /// gate counts it for the rest of this plan.
     fn redeem<'m>(&mut self, permit: Permit<'m, 's>, harm: Harm) -> StepResult<Disruption<'m, 's>> {
         let disruption = *permit;
-        assert_eq!(disruption.harm, harm, "the permit is for another request");
+        // An eviction changes labels and drains.
+        let is_part =
+            disruption.harm == Harm::Evict && matches!(harm, Harm::Settings | Harm::Drain);
+        assert!(
+            disruption.harm == harm || is_part,
+            "the permit is for another request"
+        );
         let member = disruption.member;
         let has_surge = member.group.max_surge.of(member.group.count) > 0;
         if disruption.wave_size.is_some() && (harm == Harm::Withdraw || !has_surge) {
@@ -58,9 +64,9 @@ impl<'s> PlanBuilder<'s> {
                 .withdrawn
                 .extend(disruption.node.map(|node| &node.id));
         }
-        match harm {
+        match disruption.harm {
             Harm::Settings | Harm::Withdraw => {}
-            Harm::Begin | Harm::Drain => self.join_wave(&disruption)?,
+            Harm::Begin | Harm::Drain | Harm::Evict => self.join_wave(&disruption)?,
             Harm::Demote | Harm::Reboot | Harm::Terminate | Harm::HandOver => {
                 // The demotion of a stale voter stops nothing.
                 let is_stale = member.observed.has_healthy_voter() && !disruption.stops_voter();
@@ -84,6 +90,21 @@ impl<'s> PlanBuilder<'s> {
         self.decisions
             .next_state
             .advance(address, Some(Phase::Drain));
+        Ok(())
+    }
+
+    /// Opens the operation in which new settings stop tasks of a node.
+    pub(crate) fn begin_eviction(&mut self, permit: Permit<'_, 's>) -> StepResult {
+        let address = &self.redeem(permit, Harm::Evict)?.member.address;
+        self.start(
+            address,
+            OperationKind::Repair,
+            self.facts.revision_of(address),
+            RESERVED_OPERATIONS,
+        )?;
+        self.decisions
+            .next_state
+            .advance(address, Some(Phase::Evict));
         Ok(())
     }
 
@@ -132,12 +153,12 @@ impl<'s> PlanBuilder<'s> {
         if let Some(labels) = wanted_labels(group, address, node) {
             return self.push(address, set_labels(node, labels), "labels are outdated");
         }
-        let availability = group.availability_of(address);
-        let why = match availability {
-            _ if group.nodes.contains_key(address) => "the file sets its availability",
-            Availability::Active => "its group runs services",
-            Availability::Drain | Availability::Pause => "its group runs no services",
+        let Some(availability) = self.facts.wanted_availability(disruption.member, node) else {
+            return Ok(());
         };
+        let why = self
+            .facts
+            .availability_reason(disruption.member, availability);
         self.push(address, set_availability(node, availability), why)
     }
 
@@ -282,7 +303,7 @@ impl<'s> PlanBuilder<'s> {
             let failed = health.service.tasks.iter().filter(|task| {
                 task.state == TaskState::Failed && task.node.as_ref() == Some(&node.id)
             });
-            if guard.may_end && self.gate().why_ends(health, node).is_some() {
+            if guard.may_end && self.gate().why_ends(disruption, health, node).is_some() {
                 let taken: u32 = self
                     .wave
                     .iter()

@@ -7,7 +7,7 @@ use kit_model::{
 
 use crate::facts::Facts;
 use crate::observation::members::{NodeHealth, ObservedMember};
-use crate::observation::node_settings::{NO_TASKS, has_labels, has_wanted_settings};
+use crate::observation::node_settings::has_wanted_settings;
 use crate::repair::check_running;
 use crate::step::StepResult;
 
@@ -110,21 +110,6 @@ impl<'s> Facts<'s> {
                 .live()
                 .any(|machine| machine.ownership.generation == *generation)
     }
-
-    /// True if the settings of the file may stop tasks on `node`.
-    pub(crate) fn evicts_tasks(&self, member: &MemberContext<'s>, node: &Node) -> bool {
-        let address = &member.address;
-        // The step that records a new node also marks it, and its drain follows.
-        let is_new = (!node.is_recorded_as(address) || node.labels.contains_key(NO_TASKS))
-            && self
-                .state
-                .intent(address)
-                .is_some_and(|intent| node.generation == Some(intent.generation));
-        let evicts = !has_labels(member.group.labels_of(address), node)
-            || member.group.availability_of(address) == Availability::Drain
-            || (member.is_manager() && !node.may_vote());
-        evicts && !is_new && node.availability != Availability::Drain
-    }
 }
 
 /// True if Docker has accepted the demotion of a node, which still votes.
@@ -151,7 +136,9 @@ pub(crate) fn phase_with(operation: &Operation, machine: &Machine) -> Phase {
         Phase::Drain if !operation.is_update() => Phase::Undo,
         Phase::Surge if machine.ownership.address.slot().is_none() => Phase::Surge,
         Phase::Surge | Phase::Drain => Phase::Drain,
-        phase @ (Phase::Reboot | Phase::Rebooted | Phase::Join | Phase::Undo) => phase,
+        phase @ (Phase::Reboot | Phase::Rebooted | Phase::Join | Phase::Undo | Phase::Evict) => {
+            phase
+        }
     }
 }
 

@@ -66,11 +66,12 @@ impl<'s> Facts<'s> {
             .operations
             .iter()
             .filter(|(address, operation)| self.is_in_wave(address, operation));
-        operations.all(|(address, operation)| is_untouched(address, operation.generation))
-            && self.slot_waves().all(|wave| {
-                wave.addresses()
-                    .all(|address| is_untouched(&address, wave.generation))
-            })
+        operations.all(|(address, operation)| {
+            operation.phase != Phase::Evict && is_untouched(address, operation.generation)
+        }) && self.slot_waves().all(|wave| {
+            wave.addresses()
+                .all(|address| is_untouched(&address, wave.generation))
+        })
     }
 
     pub(crate) fn is_in_wave(&self, address: &Address, operation: &Operation) -> bool {
@@ -82,6 +83,7 @@ impl<'s> Facts<'s> {
             Some(group) if operation.is_update() => {
                 matches!(group.role, Role::Manager | Role::Worker)
             }
+            _ if operation.phase == Phase::Evict => true,
             // The second machine of a slot is removed.
             Some(_) => {
                 operation.availability.is_some()

@@ -23,7 +23,7 @@ impl<'s> Gate<'_, 's> {
             (Harm::Terminate, _) | (Harm::Begin, Cause::Removal) => {
                 return machine.map_or(Ok(()), |machine| self.check_disk(member, machine));
             }
-            (Harm::Settings, _) => (
+            (Harm::Settings | Harm::Evict, _) => (
                 node.filter(|node| self.facts.evicts_tasks(member, node)),
                 false,
             ),

@@ -1,12 +1,15 @@
-//! Rules of the gate about the Swarm's services. Only updates and removals wait for them.
+//! Rules of the gate about the Swarm's services. No repair waits for them.
 //!
 //! The nodes that one plan admits form a wave. Its first node records what services lack already.
 
-use kit_model::{Availability, Batch, Condition, GroupSpec, Node, OperationKind, ServiceGuard};
+use kit_model::{
+    Address, Availability, Batch, Condition, GroupSpec, Node, OperationKind, Phase, ServiceGuard,
+};
 
 use crate::facts::services::failure_on_new_nodes;
 use crate::gate::{Cause, Disruption, Gate, Harm};
 use crate::scheduling::budget::ServiceHealth;
+use crate::scheduling::placement::{may_stay, unmet_on_new_node};
 use crate::step::{Refusal, StepResult, Verdict, wait_for};
 
 impl<'s> Gate<'_, 's> {
@@ -29,10 +32,12 @@ impl<'s> Gate<'_, 's> {
             .map_err(Refusal::for_group)
     }
 
-    /// Returns the ready node of a disruption. The only manager is never drained.
+    /// Returns the ready node of a disruption. An update never drains the only manager.
     fn serving_node(&self, disruption: &Disruption<'_, 's>) -> Option<&'s Node> {
         disruption.node.filter(|node| {
-            node.is_ready() && !self.facts.is_only_manager(&disruption.member.address)
+            node.is_ready()
+                && (disruption.harm == Harm::Evict
+                    || !self.facts.is_only_manager(&disruption.member.address))
         })
     }
 
@@ -56,6 +61,52 @@ impl<'s> Gate<'_, 's> {
         })
     }
 
+    /// True if Kit guards a service, and the disruption would stop its tasks on the node.
+    pub(super) fn is_at_stake(
+        &self,
+        disruption: &Disruption<'_, 's>,
+        health: &ServiceHealth<'_>,
+    ) -> bool {
+        health.is_guarded()
+            && (disruption.harm != Harm::Evict
+                || self
+                    .facts
+                    .evicts(disruption.member, disruption.target_node(), health.service))
+    }
+
+    /// A label that moves arrives before it leaves, and new workers are ready before the managers
+    /// give up their tasks (I26).
+    pub(super) fn new_place_is_ready(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (facts, node) = (self.facts, disruption.target_node());
+        for health in facts.services()? {
+            let service = health.service;
+            let stays = |other: &Node| other.id != node.id && may_stay(service, other, facts.spec);
+            if health.tasks_on(&node.id) == 0
+                || !self.is_at_stake(disruption, health)
+                || health.destinations().any(stays)
+            {
+                continue;
+            }
+            let is_coming = |address: &Address| {
+                let other = facts.member(address);
+                match other.ready_node() {
+                    // Two nodes that swap their labels would wait for each other.
+                    Some(ready) => {
+                        stays(ready)
+                            && !facts.has_wanted_settings(&other, ready)
+                            && facts.stops_tasks(&other, ready) == Ok(false)
+                    }
+                    None => unmet_on_new_node(service, facts.spec, address, true).is_none(),
+                }
+            };
+            let mut addresses = facts.spec.groups.values().flat_map(GroupSpec::active_nodes);
+            let successor = addresses.find(is_coming);
+            Verdict::GiveWay
+                .refuse(successor.map(|successor| Condition::WaitingForSuccessor { successor }))?;
+        }
+        Ok(())
+    }
+
     /// A wave starts after the last one has ended. The first node with a new configuration goes alone.
     pub(super) fn one_wave_at_a_time(&self, disruption: &Disruption<'_, 's>) -> StepResult {
         let (facts, member) = (self.facts, disruption.member);
@@ -67,7 +118,11 @@ impl<'s> Gate<'_, 's> {
                     .decisions
                     .operation(address)
                     .is_some_and(|operation| operation.availability.is_some()));
-        if has_begun || self.joining_node(disruption)?.is_none() {
+        let is_eviction = disruption.harm == Harm::Evict;
+        if has_begun
+            || (is_eviction && self.decisions.is_evicting(address))
+            || self.joining_node(disruption)?.is_none()
+        {
             return Ok(());
         }
         // The update of a manager may wait for the member that needs this IP address.
@@ -85,6 +140,7 @@ impl<'s> Gate<'_, 's> {
             .and_then(|first| first.address.as_ref());
         wait_for(first.filter(|_| {
             !is_removal
+                && !is_eviction
                 && !member
                     .group
                     .addresses()
@@ -124,7 +180,10 @@ impl<'s> Gate<'_, 's> {
             .flat_map(|address| facts.observed.member(&address).nodes.iter().copied());
         let drained = Vec::from_iter(nodes.filter(is_drained));
         let baseline = self.baseline(member.group, services);
-        for health in services.iter().filter(|health| health.is_guarded()) {
+        for health in services
+            .iter()
+            .filter(|health| self.is_at_stake(disruption, health))
+        {
             // A task that is about to run is never excused: its sibling may be the last one that serves.
             let excused = baseline
                 .excused(&health.service.name)
@@ -144,11 +203,15 @@ impl<'s> Gate<'_, 's> {
     fn over_budget(&self, disruption: &Disruption<'_, 's>, health: &ServiceHealth<'_>) -> Refusal {
         let member = disruption.member;
         let operation = self.decisions.next_state.operations.get(&member.address);
-        let is_untouched = operation.is_some_and(|it| it.is_update() && it.availability.is_none())
-            && member
-                .observed
-                .live()
-                .all(|machine| self.facts.check_deregistered(machine).is_ok());
+        let is_untouched = operation.is_some_and(|it| {
+            it.availability.is_none()
+                && (it.phase == Phase::Evict
+                    || (it.is_update()
+                        && member
+                            .observed
+                            .live()
+                            .all(|machine| self.facts.check_deregistered(machine).is_ok())))
+        });
         let verdict = if is_untouched {
             Verdict::GiveWay
         } else {
@@ -174,13 +237,27 @@ impl<'s> Gate<'_, 's> {
         };
         Verdict::AskPerson.refuse(self.facts.services()?.iter().find_map(|health| {
             Some(Condition::ServiceWouldEnd {
-                why: self.why_ends(health, node)?,
+                why: self.why_ends(disruption, health, node)?,
                 service: health.service.name.clone(),
             })
         }))
     }
 
-    pub(crate) fn why_ends(&self, health: &ServiceHealth<'_>, node: &Node) -> Option<String> {
+    pub(crate) fn why_ends(
+        &self,
+        disruption: &Disruption<'_, 's>,
+        health: &ServiceHealth<'_>,
+        node: &Node,
+    ) -> Option<String> {
+        if disruption.harm == Harm::Evict {
+            // The node stays, so a task that only lacks a place returns with the former settings.
+            let is_stopped = health.tasks_on(&node.id) > 0 && self.is_at_stake(disruption, health);
+            return health
+                .service
+                .hazard
+                .filter(|_| is_stopped)
+                .map(|hazard| hazard.to_string());
+        }
         // An empty node may be the last place for the tasks of the others.
         let is_needed = health.tasks_on(&node.id) > 0
             || (health.service.fits(node) && health.service.hazard.is_none());

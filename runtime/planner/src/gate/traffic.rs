@@ -82,7 +82,9 @@ impl<'s> Gate<'_, 's> {
     /// that gets half a minute more.
     pub(super) fn traffic_has_left(&self, disruption: &Disruption<'_, 's>) -> StepResult {
         let (facts, member) = (self.facts, disruption.member);
-        let node = disruption.node.filter(|node| node.is_ready());
+        let node = disruption.node.filter(|node| {
+            node.is_ready() && (disruption.harm != Harm::Evict || self.decisions.yields_ip(node))
+        });
         let Some((node, readiness)) = node.zip(member.group.readiness) else {
             return Ok(());
         };
@@ -107,7 +109,7 @@ impl<'s> Gate<'_, 's> {
             let service = health.service;
             service.is_updating
                 && service.leaving.is_none()
-                && health.is_guarded()
+                && self.is_at_stake(disruption, health)
                 && (service.fits(node) || health.tasks_on(&node.id) > 0)
                 && !self.is_stuck(health, disruption)
                 && self.facts.broken_tasks(health, disruption.member.group) == 0

@@ -13,8 +13,7 @@
 //! A label of the service records step 2, so that any leader continues.
 
 use kit_model::{
-    Action, Address, Availability, Condition, GroupSpec, Machine, Node, NodeId, ServiceChange,
-    SwarmService,
+    Action, Availability, Condition, Machine, Node, NodeId, ServiceChange, SwarmService,
 };
 
 use crate::builder::PlanBuilder;
@@ -123,12 +122,9 @@ pub(super) fn drain_nodes<'s>(
         )?;
         let prepare = |plan: &mut PlanBuilder<'s>| {
             if cause != Cause::Decided
-                && let Some(service) = move_services(plan, address, node, member.group)?
+                && let Some(pause) = pause_for_moves(plan, member, node)?
             {
-                return Ok((
-                    Availability::Pause,
-                    format!("service {service} starts on another node first"),
-                ));
+                return Ok(pause);
             }
             if member.has_volume() {
                 pin_movable_services(plan, address, node)?;
@@ -144,15 +140,14 @@ pub(super) fn drain_nodes<'s>(
     Ok(Progress::Done)
 }
 
-/// Moves the services that start first off a node. Returns the name of one for which the
-/// node must be paused first, and `None` once none is left.
-fn move_services<'s>(
+/// Moves the services that start first off a node. Returns the pause that must come before that,
+/// with its reason, and `None` once no such service is left.
+pub(super) fn pause_for_moves<'s>(
     plan: &mut PlanBuilder<'s>,
-    address: &Address,
+    member: &MemberContext<'s>,
     node: &Node,
-    group: &GroupSpec,
-) -> StepResult<Option<&'s str>> {
-    let facts = plan.facts;
+) -> StepResult<Option<(Availability, String)>> {
+    let (facts, address, group) = (plan.facts, &member.address, member.group);
     let mut services = facts
         .services()?
         .iter()
@@ -169,7 +164,11 @@ fn move_services<'s>(
         return Ok(None);
     };
     if node.availability == Availability::Active {
-        return Ok(Some(&first.service.name));
+        let why = format!(
+            "service {} starts on another node first",
+            first.service.name
+        );
+        return Ok(Some((Availability::Pause, why)));
     }
     // `kitc drain` may have begun the move.
     plan.state_mut().guard.moving = true;

@@ -136,7 +136,7 @@ fn is_last_of_wave<'s>(plan: &PlanBuilder<'s>, member: &MemberContext<'s>) -> bo
 /// Waits for the first service that has fewer tasks than before the wave. When no time is left,
 /// stops the voluntary disruptions. If the node of `address` still `returns`, tasks without a
 /// place wait for it, and do not count.
-fn wait_for_services(
+pub(super) fn wait_for_services(
     plan: &mut PlanBuilder<'_>,
     address: &Address,
     services: &[ServiceHealth<'_>],

@@ -113,7 +113,8 @@ pub(crate) fn plan_traffic(plan: &PlanBuilder<'_>) -> TrafficPlan {
                 || operation.availability.is_some()
                 || last_good.is_some_and(|good| *good != operation.revision)
         });
-        let is_leaving = |machine| operation.is_some() && plan.is_leaving(machine);
+        let is_leaving =
+            |machine| operation.is_some() && (plan.is_leaving(machine) || plan.yields_ip(node));
         let serves = match (machine, facts.traffic_of(node)) {
             (None, _) => None,
             (Some(machine), _) if is_leaving(machine) => Some(false),

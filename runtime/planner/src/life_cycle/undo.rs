@@ -104,8 +104,10 @@ fn can_give_way<'s>(plan: &PlanBuilder<'s>, member: &MemberContext<'s>) -> bool 
         member.ready_node().is_some()
     };
     serves
-        && (matches!(operation.phase, Phase::Surge | Phase::Drain | Phase::Demote)
-            || (!facts.spec.contains(address) && facts.is_stable(address)))
+        && (matches!(
+            operation.phase,
+            Phase::Surge | Phase::Drain | Phase::Demote | Phase::Evict
+        ) || (!facts.spec.contains(address) && facts.is_stable(address)))
 }
 
 /// Takes back the drain of a member. Its operation ends once none of its requests can arrive late.

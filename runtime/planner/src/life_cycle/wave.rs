@@ -130,6 +130,7 @@ pub(crate) fn continue_wave<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSpec
         // Only single slots pass through the other phases.
         Phase::Undo
         | Phase::Demote
+        | Phase::Evict
         | Phase::Reboot
         | Phase::Rebooted
         | Phase::Create

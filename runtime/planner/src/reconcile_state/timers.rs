@@ -33,6 +33,8 @@ pub(crate) enum Timer {
     Paused,
     /// A node with an operation is drained.
     Draining,
+    /// A node is in phase `Evict`. It starts again with each change of the node.
+    Evicting,
     /// A drained node has no tasks, in a Swarm with services.
     Emptied,
     /// A service has a task that is starting.

@@ -1471,7 +1471,7 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
         for machine in &operation.pending_termination {
             let _ = write!(text, ", terminates {machine}");
         }
-        if matches!(operation.phase, Phase::Demote | Phase::Undo) {
+        if matches!(operation.phase, Phase::Demote | Phase::Undo | Phase::Evict) {
             let _ = write!(text, ", at {:?}", operation.phase);
         }
         if operation.reboots() {

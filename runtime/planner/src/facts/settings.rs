@@ -1,0 +1,83 @@
+//! Facts about the labels and the availability that a node must get.
+
+use kit_model::{Availability, Node, SwarmService};
+
+use crate::facts::Facts;
+use crate::facts::member::MemberContext;
+use crate::observation::node_settings::{NO_TASKS, has_labels, wanted_availability, wanted_labels};
+use crate::scheduling::placement::may_stay;
+use crate::step::StepResult;
+
+impl<'s> Facts<'s> {
+    /// Returns the availability that Kit must give a node, if it has another one.
+    pub(crate) fn wanted_availability(
+        &self,
+        member: &MemberContext<'s>,
+        node: &Node,
+    ) -> Option<Availability> {
+        wanted_availability(member.group, &member.address, node)
+    }
+
+    /// Returns why a node gets `availability`, for the log.
+    pub(crate) fn availability_reason(
+        &self,
+        member: &MemberContext<'s>,
+        availability: Availability,
+    ) -> &'static str {
+        match availability {
+            _ if member.group.nodes.contains_key(&member.address) => {
+                "the file sets its availability"
+            }
+            Availability::Active => "its group runs services",
+            Availability::Drain | Availability::Pause => "its group runs no services",
+        }
+    }
+
+    pub(crate) fn has_wanted_settings(&self, member: &MemberContext<'s>, node: &Node) -> bool {
+        wanted_labels(member.group, &member.address, node).is_none()
+            && self.wanted_availability(member, node).is_none()
+    }
+
+    /// True if a node must be drained and stay so, whether it is drained already or not.
+    pub(crate) fn will_drain(&self, member: &MemberContext<'s>, node: &Node) -> bool {
+        member.group.availability_of(&member.address) == Availability::Drain
+            || self.wanted_availability(member, node) == Some(Availability::Drain)
+    }
+
+    /// True if the settings of the file may stop tasks on `node`.
+    pub(crate) fn evicts_tasks(&self, member: &MemberContext<'s>, node: &Node) -> bool {
+        let address = &member.address;
+        // The step that records a new node also marks it, and its drain follows.
+        let is_new = (!node.is_recorded_as(address) || node.labels.contains_key(NO_TASKS))
+            && self
+                .state
+                .intent(address)
+                .is_some_and(|intent| node.generation == Some(intent.generation));
+        let evicts = !has_labels(member.group.labels_of(address), node)
+            || self.will_drain(member, node)
+            || (member.is_manager() && !node.may_vote());
+        evicts && !is_new && node.availability != Availability::Drain
+    }
+
+    /// True if `service` cannot run on `node` once that has its settings.
+    pub(crate) fn evicts(
+        &self,
+        member: &MemberContext<'s>,
+        node: &Node,
+        service: &SwarmService,
+    ) -> bool {
+        self.will_drain(member, node) || !may_stay(service, node, self.spec)
+    }
+
+    /// True if the settings of `node` stop a task that it has now.
+    pub(crate) fn stops_tasks(
+        &'s self,
+        member: &MemberContext<'s>,
+        node: &Node,
+    ) -> StepResult<bool> {
+        Ok(self.evicts_tasks(member, node)
+            && self.services()?.iter().any(|health| {
+                health.tasks_on(&node.id) > 0 && self.evicts(member, node, health.service)
+            }))
+    }
+}
