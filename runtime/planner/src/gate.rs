@@ -27,11 +27,12 @@
 
 mod data;
 mod groups;
+mod service_edits;
 mod services;
 mod traffic;
 mod voters;
 
-use kit_model::{Condition, Machine, MachineState, Node};
+use kit_model::{Condition, Machine, MachineState, Node, SwarmService};
 
 use crate::decisions::Decisions;
 use crate::facts::Facts;
@@ -90,6 +91,24 @@ pub(crate) struct Disruption<'m, 's> {
 #[must_use]
 #[derive(derive_more::Deref)]
 pub(crate) struct Permit<'m, 's>(Disruption<'m, 's>);
+
+/// Kind of a change that Kit makes to the settings of a service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ServiceEdit {
+    /// Tie it to the nodes with its data, before one of them loses its tasks.
+    Pin,
+    /// Remove a pin that has done its work.
+    Unpin,
+    /// Start its tasks on other nodes before a drain.
+    Move,
+    /// Correct or take back settings of Kit that would otherwise keep tasks from running.
+    Correct,
+}
+
+/// Proof that all rules allow a change of this service in this plan.
+#[must_use]
+#[derive(derive_more::Deref)]
+pub(crate) struct ServicePermit<'s>(&'s SwarmService);
 
 /// Decides about harm. It reads the facts and the permits of this plan, and can change neither.
 #[derive(Clone, Copy)]
@@ -239,6 +258,30 @@ impl<'s> Gate<'_, 's> {
             machine_is_not_own:  Reboot | Terminate,            _,
         }
         Ok(Permit(disruption))
+    }
+
+    /// Applies each rule whose row matches a change of a service.
+    ///
+    /// # Errors
+    /// The condition and the verdict of the first rule that refuses.
+    pub(crate) fn admit_edit(
+        &self,
+        edit: ServiceEdit,
+        service: &'s SwarmService,
+    ) -> StepResult<ServicePermit<'s>> {
+        use ServiceEdit::{Move, Pin, Unpin};
+        macro_rules! rules {
+            ($($rule:ident: $edits:pat,)*) => {$(
+                if matches!(edit, $edits) {
+                    self.$rule(edit, service)?;
+                }
+            )*};
+        }
+        rules! {
+            tasks_keep_nodes:    Pin,
+            rollout_is_intact:   Pin | Unpin | Move,
+        }
+        Ok(ServicePermit(service))
     }
 
     /// Unknown is never dead (I22), and a machine that is shutting down needs no request.

@@ -150,11 +150,9 @@ fn each_rule_of_the_gate_has_a_mutation_and_a_row_in_the_architecture() {
         read("runtime/planner/src/gate.rs"),
         read("docs/contributing/architecture.md"),
     );
-    let table = gate
-        .lines()
-        .skip_while(|line| line.trim() != "rules! {")
-        .skip(1);
-    let rules = Vec::from_iter(table.map_while(|row| Some((row, row.trim().split_once(':')?.0))));
+    let rows =
+        |table| str::lines(table).map_while(|row| Some((row, row.trim().split_once(':')?.0)));
+    let rules = Vec::from_iter(gate.split(" rules! {\n").skip(1).flat_map(rows));
     assert!(!rules.is_empty());
     for (row, rule) in rules {
         assert!(

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use kit_model::{
     Action, Address, Approval, Availability, Batch, Condition, MEMBER_LABEL, Machine, Node,
-    NodeRole, Operation, OperationKind, Phase, Step, Task, TaskState,
+    NodeRole, Operation, OperationKind, Phase, ServiceChange, Step, Task, TaskState,
 };
 
 use crate::builder::{PlanBuilder, RESERVED_OPERATIONS};
 use crate::facts::member::MemberContext;
-use crate::gate::{Disruption, Harm, Permit};
+use crate::gate::{Disruption, Harm, Permit, ServicePermit};
 use crate::observation::node_settings::wanted_labels;
 use crate::step::StepResult;
 
@@ -173,6 +173,22 @@ impl<'s> PlanBuilder<'s> {
         )
     }
 
+    /// Adds a request for a service, unless this plan has one. A second one would name an outdated
+    /// version.
+    pub(crate) fn change_service(
+        &mut self,
+        service: ServicePermit<'_>,
+        change: ServiceChange,
+        why: &str,
+    ) {
+        let address = &service.address();
+        self.decisions.next_state.guard.pinning |= matches!(change, ServiceChange::Pin(_));
+        if !self.has_step(address) {
+            let result = self.push(address, service.action(change), why);
+            self.report(address, result);
+        }
+    }
+
     pub(crate) fn demote(&mut self, permit: Permit<'_, 's>, why: impl Into<String>) -> StepResult {
         let disruption = self.redeem(permit, Harm::Demote)?;
         let (address, node) = (&disruption.member.address, disruption.target_node());
@@ -327,6 +343,7 @@ const fn needs_permit(action: &Action) -> bool {
             | Action::TerminateMachine { .. }
             | Action::SetAvailability { .. }
             | Action::SetLabels { .. }
+            | Action::ChangeService { .. }
             | Action::SetRole {
                 role: NodeRole::Worker,
                 ..

@@ -18,7 +18,7 @@ use kit_model::{
 
 use crate::builder::PlanBuilder;
 use crate::facts::member::MemberContext;
-use crate::gate::{Cause, Disruption, Harm};
+use crate::gate::{Cause, Disruption, Harm, ServiceEdit};
 use crate::life_cycle::pin::pin_movable_services;
 use crate::life_cycle::tasks::{check_tasks_moved, stop_disruptions};
 use crate::life_cycle::terminate::end_machine;
@@ -177,16 +177,9 @@ pub(super) fn pause_for_moves<'s>(
         .map(|health| health.service)
         .filter(|service| !service.is_leaving(&node.id))
     {
-        // Kit's settings would replace those of a rollout that the service's owner has started.
-        if !service.is_updating || service.leaving.is_some() {
-            let change = ServiceChange::LeaveNode(node.id.clone());
-            change_service(
-                plan,
-                service,
-                change,
-                &format!("it leaves {address} before the drain"),
-            );
-        }
+        let change = ServiceChange::LeaveNode(node.id.clone());
+        let why = format!("it leaves {address} before the drain");
+        edit_service(plan, ServiceEdit::Move, service, change, &why);
     }
     // The gate or a failure may have delayed the move for longer than it may take.
     let begins = |health: &&ServiceHealth<'_>| plan.has_step(&health.service.address());
@@ -204,18 +197,16 @@ pub(super) fn pause_for_moves<'s>(
     .into())
 }
 
-/// Adds a request for a service, unless this plan has one. A second one would name an outdated
-/// version.
-pub(super) fn change_service(
-    plan: &mut PlanBuilder<'_>,
-    service: &SwarmService,
+/// Changes a service if the gate allows that now. Otherwise a later plan asks again.
+pub(super) fn edit_service<'s>(
+    plan: &mut PlanBuilder<'s>,
+    edit: ServiceEdit,
+    service: &'s SwarmService,
     change: ServiceChange,
     why: &str,
 ) {
-    let address = &service.address();
-    if !plan.has_step(address) {
-        let result = plan.add_step(address, service.action(change), why);
-        plan.report(address, result);
+    if let Ok(permit) = plan.gate().admit_edit(edit, service) {
+        plan.change_service(permit, change, why);
     }
 }
 
@@ -247,7 +238,13 @@ pub(crate) fn restore_services(plan: &mut PlanBuilder<'_>) {
             false => service.end_of_move(),
         };
         if let Some(change) = change {
-            change_service(plan, service, change, "Kit no longer moves its tasks");
+            edit_service(
+                plan,
+                ServiceEdit::Correct,
+                service,
+                change,
+                "Kit no longer moves its tasks",
+            );
         }
     }
     let is_changing = plan

@@ -8,17 +8,19 @@
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, Availability, Condition, DrainHazard, Generation, Node, NodeId, Pin, ServiceChange,
-    SwarmService,
+    Address, Availability, Condition, Generation, Node, NodeId, Pin, ServiceChange, SwarmService,
 };
 
 use crate::builder::PlanBuilder;
 use crate::facts::Facts;
-use crate::life_cycle::drain::change_service;
+use crate::gate::ServiceEdit;
+use crate::life_cycle::drain::edit_service;
 use crate::scheduling::placement::{
-    could_swap_nodes, lacks_placed_tasks, may_stay, needs_pin, pin_in_place, runs_with_data_on,
+    lacks_placed_tasks, may_stay, needs_pin, pin_in_place, runs_with_data_on,
 };
 use crate::step::StepResult;
+
+const WHY_PINNED: &str = "its tasks wait for the nodes with their data";
 
 /// Pins the services that Docker would move away from their data on `node`.
 pub(super) fn pin_movable_services(
@@ -51,14 +53,8 @@ pub(super) fn pin_services(
         if !runs_with_data_on(service, node) || !affected(service) {
             continue;
         }
-        if could_swap_nodes(service) {
-            return Err(Condition::ServiceBudget {
-                shortage: health.shortage(),
-                budget: 1,
-            }
-            .into());
-        }
         plan.pinned.insert(&service.name);
+        let permit = plan.gate().admit_edit(ServiceEdit::Pin, service)?;
         if service
             .pin
             .as_ref()
@@ -66,28 +62,24 @@ pub(super) fn pin_services(
         {
             continue;
         }
-        // After another change, Docker could no longer roll a failed rollout back.
-        let is_updating = service.is_updating && service.pin.is_none();
-        if !is_updating {
-            send_pin(
-                plan,
-                service,
-                pin_in_place(service, facts.swarm, generation),
-            );
-        }
+        let pin = pin_in_place(service, facts.swarm, generation);
+        plan.change_service(permit, ServiceChange::Pin(pin), WHY_PINNED);
         result = Err(Condition::PinningService {
             service: service.name.clone(),
-            is_updating,
+            is_updating: false,
         }
         .into());
     }
     result
 }
 
-fn send_pin(plan: &mut PlanBuilder<'_>, service: &SwarmService, pin: Pin) {
-    plan.state_mut().guard.pinning = true;
-    let why = "its tasks wait for the nodes with their data";
-    change_service(plan, service, ServiceChange::Pin(pin), why);
+fn send_pin<'s>(
+    plan: &mut PlanBuilder<'s>,
+    edit: ServiceEdit,
+    service: &'s SwarmService,
+    pin: Pin,
+) {
+    edit_service(plan, edit, service, ServiceChange::Pin(pin), WHY_PINNED);
 }
 
 /// Pins the services of the members that an update has yet to reach, and removes the pins that are
@@ -118,7 +110,6 @@ pub(crate) fn update_pins(plan: &mut PlanBuilder<'_>) {
             ),
             None if is_open
                 && is_protected
-                && !service.is_updating
                 && service.hazard.is_none()
                 && upcoming
                     .iter()
@@ -126,6 +117,7 @@ pub(crate) fn update_pins(plan: &mut PlanBuilder<'_>) {
             {
                 send_pin(
                     plan,
+                    ServiceEdit::Pin,
                     service,
                     pin_in_place(service, facts.swarm, Generation(0)),
                 );
@@ -167,7 +159,12 @@ fn upcoming_nodes<'s>(plan: &PlanBuilder<'s>) -> Vec<&'s Node> {
 }
 
 /// Corrects a pin, or removes it once all tasks are back, unless an update `continues`.
-fn update_pin(plan: &mut PlanBuilder<'_>, service: &SwarmService, pin: &Pin, continues: bool) {
+fn update_pin<'s>(
+    plan: &mut PlanBuilder<'s>,
+    service: &'s SwarmService,
+    pin: &Pin,
+    continues: bool,
+) {
     let facts = plan.facts;
     let is_protected = service.has_data() && !facts.state.guard.may_lose_data_of(&service.name);
     // A member was removed while its node was down, or no longer fits.
@@ -213,13 +210,11 @@ fn update_pin(plan: &mut PlanBuilder<'_>, service: &SwarmService, pin: &Pin, con
     );
     // The drain of a stopped update may still arrive.
     let may_be_drained = facts.state.guard.stopped.is_some() && !facts.settle_left().is_zero();
-    // Each change of a service continues its paused rollout, and prevents a rollback.
-    let has_rollout = service.hazard == Some(DrainHazard::PausedUpdate)
-        || (service.is_updating && service.tasks.iter().all(|task| task.node.is_some()));
     let is_void = nodes.is_empty() || !service.has_data();
     if !is_void && nodes != pin.nodes {
         send_pin(
             plan,
+            ServiceEdit::Correct,
             service,
             Pin {
                 nodes,
@@ -230,16 +225,21 @@ fn update_pin(plan: &mut PlanBuilder<'_>, service: &SwarmService, pin: &Pin, con
         // Each node has a task again, and some had several.
         send_pin(
             plan,
+            ServiceEdit::Correct,
             service,
             Pin {
                 max_per_node: own_max,
                 ..pin.clone()
             },
         );
-    } else if is_void || !(is_awaited || is_changing || continues || may_be_drained || has_rollout)
-    {
+    } else if is_void || !(is_awaited || is_changing || continues || may_be_drained) {
         let why = "its tasks no longer wait for a node";
-        change_service(plan, service, ServiceChange::Restore, why);
+        let edit = if is_void {
+            ServiceEdit::Correct
+        } else {
+            ServiceEdit::Unpin
+        };
+        edit_service(plan, edit, service, ServiceChange::Restore, why);
     }
 }
 
