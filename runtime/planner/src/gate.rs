@@ -26,6 +26,7 @@
 //! traffic and data. No rule changes anything.
 
 mod data;
+pub(crate) mod ensembles;
 mod groups;
 mod service_edits;
 mod services;
@@ -54,6 +55,8 @@ pub(crate) enum Harm {
     /// Give its node labels or an availability that stop tasks. Phase `Evict` records that.
     Evict,
     Demote,
+    /// Take it out of its ensemble, such as etcd.
+    LeaveEnsemble,
     Reboot,
     Terminate,
     /// Leave the leader's own machine to another manager, or to the operator.
@@ -214,7 +217,10 @@ impl<'s> Gate<'_, 's> {
     /// The condition and the verdict of the first rule that refuses.
     pub(crate) fn admit<'m>(&self, disruption: Disruption<'m, 's>) -> StepResult<Permit<'m, 's>> {
         use Cause::{Broken, Decided, Down, Removal, Update};
-        use Harm::{Begin, Demote, Drain, Evict, HandOver, Reboot, Settings, Terminate, Withdraw};
+        use Harm::{
+            Begin, Demote, Drain, Evict, HandOver, LeaveEnsemble, Reboot, Settings, Terminate,
+            Withdraw,
+        };
         macro_rules! rules {
             ($($rule:ident: $harms:pat, $causes:pat,)*) => {$(
                 if matches!((disruption.harm, disruption.cause), ($harms, $causes)) {
@@ -243,6 +249,8 @@ impl<'s> Gate<'_, 's> {
             election_is_over:    Reboot | Terminate,            Down,
             only_managers_vote:  Begin | Drain | Demote | Reboot | Terminate | HandOver, _,
             join_is_over:        Terminate,                     Removal | Decided,
+            ensemble_is_healthy: LeaveEnsemble,                 _,
+            join_script_is_over: LeaveEnsemble,                 _,
             no_service_harmed:   Begin | Drain | Evict,         Update | Removal,
             data_survives:       Begin | Drain | Demote | Settings | Terminate | Evict, _,
             standby_is_ready:    Begin | Withdraw | Drain | Terminate | HandOver | Evict, Update | Removal,

@@ -40,7 +40,7 @@ pub use enrollment::join::{
     JoinPurpose, JoinRequest, MAX_JOINING, TicketAccepted, TicketRejected, precheck, redeem,
     tokens_rotated, tokens_to_rotate,
 };
-pub use observation::ensembles::{ensemble_reports, membership, memberships};
+pub use observation::ensembles::ensemble_reports;
 pub use observation::identity::{identify_nodes, identify_observed};
 pub use observation::members::{
     ObservedMember, Specs, describe_machine, machine_state, observe_members,
@@ -60,6 +60,7 @@ pub use operator::{
     has_new_settings, is_formed, plan_teardown, update_resources,
 };
 pub use plan::plan;
+pub use proposals::ensemble::{membership, memberships};
 pub use reconcile_state::ReconcileState;
 pub use reconcile_state::retries::RetryTracker;
 pub use reconciler::Reconciler;

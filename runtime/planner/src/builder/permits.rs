@@ -1,10 +1,11 @@
 //! Requests of a plan. Each one that disrupts a member is built here, from its permit.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use kit_model::{
-    Action, Address, Approval, Availability, Batch, Condition, MEMBER_LABEL, Machine, Node,
-    NodeRole, Operation, OperationKind, Phase, ServiceChange, Step, Task, TaskState,
+    Action, Address, Approval, Availability, Batch, Condition, EnsembleStage, MEMBER_LABEL,
+    Machine, Node, NodeRole, Operation, OperationKind, Phase, ServiceChange, Step, Task, TaskState,
 };
 
 use crate::builder::{PlanBuilder, RESERVED_OPERATIONS};
@@ -65,7 +66,7 @@ impl<'s> PlanBuilder<'s> {
                 .extend(disruption.node.map(|node| &node.id));
         }
         match disruption.harm {
-            Harm::Settings | Harm::Withdraw => {}
+            Harm::Settings | Harm::Withdraw | Harm::LeaveEnsemble => {}
             Harm::Begin | Harm::Drain | Harm::Evict => self.join_wave(&disruption)?,
             Harm::Demote | Harm::Reboot | Harm::Terminate | Harm::HandOver => {
                 // The demotion of a stale voter stops nothing.
@@ -204,6 +205,21 @@ impl<'s> PlanBuilder<'s> {
             },
             why,
         )
+    }
+
+    /// Orders the member with the IP address `by` to take another one out of their ensemble.
+    pub(crate) fn leave_ensemble(&mut self, permit: Permit<'_, 's>, by: IpAddr) -> StepResult {
+        let address = &self.redeem(permit, Harm::LeaveEnsemble)?.member.address;
+        let members = self.decisions.next_state.ensembles.get_mut(address.group());
+        for (id, member) in members.into_iter().flatten() {
+            if address.within_group() == Some(id) {
+                member.removed_by = Some(by);
+            } else if member.stage == EnsembleStage::First {
+                // It could no longer start with the first list of members.
+                member.removed_by.get_or_insert(by);
+            }
+        }
+        Ok(())
     }
 
     /// Reboots a machine, in a new repair unless one has tried that before.

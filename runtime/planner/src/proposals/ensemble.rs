@@ -8,22 +8,24 @@
 //! the member that reports it. A member that joins again gives up its volume only with an
 //! operator's approval.
 
+use std::collections::BTreeMap;
+
 use kit_model::{
-    Address, Approval, Condition, EnsembleMember, EnsembleStage, GroupSpec, Machine, Membership,
-    OperationKind,
+    Address, Approval, BootReport, ClusterState, Condition, EnsembleMember, EnsembleReport,
+    EnsembleStage, GroupSpec, Machine, Membership, OperationKind, Spec,
 };
 
 use crate::builder::{PlanBuilder, RESERVED_OPERATIONS};
 use crate::facts::Facts;
 use crate::facts::member::MemberContext;
+use crate::gate::ensembles::unreliable_member;
 use crate::gate::{Cause, Disruption, Harm};
 use crate::life_cycle::ensemble::{former_volume, join_ensemble, others_have_data};
 use crate::life_cycle::plan_member;
 use crate::life_cycle::terminate::terminate;
-use crate::observation::ensembles::{Removal, next_removal, stays};
+use crate::observation::ensembles::{Removal, ensemble_reports, next_removal, stays};
 use crate::observation::quorum::{ensemble_address, leaving_ensemble_members};
 use crate::proposals::groups::update_members;
-use crate::reconcile_state::timers::Timer;
 use crate::step::{StepResult, wait_for};
 
 /// Plans the next steps of an ensemble.
@@ -154,55 +156,28 @@ fn has_never_started<'s>(
 /// Records which member removes which one next. Its machine gets the order once it is
 /// committed.
 fn order_removal(plan: &mut PlanBuilder<'_>, group: &GroupSpec) {
-    let Some(members) = plan.members_of(group) else {
-        return;
-    };
-    if members.iter().all(|(id, member)| stays(group, id, member)) {
-        return;
-    }
-    let mut members = members.clone();
-    if let Some(removal) = next_removal(&plan.next_state, group, &plan.facts.swarm.ensembles)
-        && !may_be_joining(plan.facts, &removal)
-        && let Some(member) = removal
-            .address
-            .within_group()
-            .and_then(|id| members.get_mut(id))
-    {
-        member.removed_by = Some(removal.by_ip);
-        // Those that have not started yet could no longer start with the first list of members.
-        for member in members
-            .values_mut()
-            .filter(|member| member.stage == EnsembleStage::First)
-        {
-            member.removed_by.get_or_insert(removal.by_ip);
+    if let Some(removal) = next_removal(&plan.next_state, group, &plan.facts.swarm.ensembles) {
+        let member = plan.facts.member(&removal.address);
+        // `repair_leaving_members` reports the wait.
+        if let Ok(permit) = plan.gate().admit(Disruption::new(
+            Harm::LeaveEnsemble,
+            Cause::Removal,
+            &member,
+        )) {
+            let result = plan.leave_ensemble(permit, removal.by_ip);
+            plan.report(&member.address, result);
         }
     }
-    if !members
-        .iter()
-        .any(|(id, member)| stays(group, id, member) && member.stage == EnsembleStage::Joined)
+    if let Some(members) = plan.state_mut().ensembles.get_mut(&group.name)
+        && !members
+            .iter()
+            .any(|(id, member)| stays(group, id, member) && member.stage == EnsembleStage::Joined)
     {
         // No member is left to carry out an order.
         members
             .values_mut()
             .for_each(|member| member.removed_by = None);
     }
-    plan.state_mut()
-        .ensembles
-        .insert(group.name.clone(), members);
-}
-
-/// True if a script may still add a member to its ensemble, with orders from before the revision.
-fn may_be_joining<'s>(facts: &'s Facts<'s>, removal: &Removal) -> bool {
-    let address = &removal.address;
-    removal.member.stage == EnsembleStage::Joining
-        && removal.member.removed_by.is_none()
-        && !facts
-            .left(
-                Timer::Demotion,
-                address.as_str(),
-                Membership::VALID_FOR + Membership::SCRIPT_TIMEOUT,
-            )
-            .is_zero()
 }
 
 /// Creates the machine of a new member, if all others are healthy and none of them is being
@@ -266,7 +241,9 @@ fn start_joining<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) -> 
 /// the ensemble. Those that stay may need their votes.
 fn repair_leaving_members<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSpec) {
     let (facts, state) = (plan.facts, &*plan.next_state);
-    let by = next_removal(state, group, &facts.swarm.ensembles).map(|removal| removal.by);
+    let by = next_removal(state, group, &facts.swarm.ensembles)
+        .filter(|_| unreliable_member(state, group, &facts.swarm.ensembles).is_none())
+        .map(|removal| removal.by);
     let leaving = Vec::from_iter(
         leaving_ensemble_members(state, facts.spec).filter(|address| address.group() == group.name),
     );
@@ -288,4 +265,58 @@ fn repair_leaving_members<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSpec) 
             plan.wait(Some(address), Condition::LeavingEnsemble { by: by.clone() });
         }
     }
+}
+
+/// Returns the members of the ensemble of `address`, for the orders of its machine. `None` if
+/// the ensemble does not have this member, or its join is cancelled.
+#[must_use]
+pub fn membership(
+    state: &ClusterState,
+    spec: &Spec,
+    ensembles: &BTreeMap<Address, EnsembleReport>,
+    address: &Address,
+) -> Option<Membership> {
+    let group = spec
+        .group_of(address)
+        .filter(|group| group.ensemble.is_some())?;
+    let (id, members) = (address.within_group()?, state.ensembles.get(&group.name)?);
+    let own = members.get(id)?;
+    let is_member = own.stage != EnsembleStage::Joining;
+    // A member that has to leave still counts for the quorum of the ensemble, so it must be able to
+    // start. One that has yet to join could do so after its removal.
+    if !is_member && !stays(group, id, own) {
+        return None;
+    }
+    let is_ordered = |removal: &Removal| {
+        removal.by == *address && removal.member.removed_by == Some(removal.by_ip)
+            // A member may have failed since the permit.
+            && unreliable_member(state, group, ensembles).is_none()
+    };
+    let removal = next_removal(state, group, ensembles).filter(is_ordered);
+    Some(Membership {
+        ip: own.ip,
+        members: members
+            .iter()
+            .map(|(id, member)| (id.clone(), member.ip))
+            .collect(),
+        is_member,
+        remove: removal.map(|removal| (removal.address, removal.member)),
+    })
+}
+
+/// Returns [`membership`] for all machines of ensembles that reported their state.
+#[must_use]
+pub fn memberships(
+    state: &ClusterState,
+    spec: &Spec,
+    findings: &[(Address, BootReport)],
+) -> BTreeMap<Address, Membership> {
+    let ensembles = ensemble_reports(findings);
+    let of = |address: &Address| {
+        Some((
+            address.clone(),
+            membership(state, spec, &ensembles, address)?,
+        ))
+    };
+    ensembles.keys().filter_map(of).collect()
 }
