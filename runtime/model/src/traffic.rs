@@ -1,8 +1,8 @@
 //! Traffic at the nodes: published ports, the readiness port, and what the leader and a node tell
 //! each other about them.
 //!
-//! A node reports only about itself. A false report can pass or fail the check of its own update. It
-//! can also make the leader expect, of another node, a port at which no running task listens.
+//! A node reports only about itself. A false report can pass or fail the check of its own update.
+//! The leader expects a port of another node only if a manager or a second node confirms it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};

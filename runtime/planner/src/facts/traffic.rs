@@ -15,7 +15,7 @@ use crate::step::StepResult;
 /// Maximum time for a deregistration, from the permit for it.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_mins(3);
 
-/// Number of witnesses. With a second one, no single broken node hides a fault.
+/// Number of witnesses from one group. With a second one, no single broken node hides a fault.
 const WITNESSES: usize = 2;
 
 /// Result of the probes of one node.
@@ -117,6 +117,8 @@ impl<'s> Facts<'s> {
         operation.is_some_and(|operation| node.generation >= Some(operation.generation))
     }
 
+    /// Returns the nodes whose probes show what to expect of `node`: of its group if that has others,
+    /// and always a manager.
     pub(crate) fn witnesses(&self, node: &Node) -> Vec<&'s Node> {
         let group = node.address.as_ref().map(Address::group);
         let others = self.swarm.nodes.iter().filter(|other| {
@@ -128,24 +130,67 @@ impl<'s> Facts<'s> {
         let peers = others
             .clone()
             .filter(|other| other.address.as_ref().map(Address::group) == group);
-        match Vec::from_iter(peers.take(WITNESSES)) {
-            peers if peers.is_empty() => others.take(WITNESSES).collect(),
-            peers => peers,
+        let mut witnesses = Vec::from_iter(peers.take(WITNESSES));
+        if witnesses.is_empty() {
+            witnesses.extend(others.clone().take(WITNESSES));
+        }
+        if !witnesses.iter().any(|witness| self.is_trusted(witness)) {
+            witnesses.extend(others.filter(|other| self.is_trusted(other)).take(1));
+        }
+        witnesses
+    }
+
+    /// True for the node of a manager, which could give any order anyway.
+    fn is_trusted(&self, node: &Node) -> bool {
+        node.address
+            .as_ref()
+            .is_some_and(|own| self.spec.is_in_manager_group(own))
+    }
+
+    fn probe(&self, node: &Node, port: u16) -> Option<bool> {
+        self.traffic_of(node)?.ports.get(&port).copied()
+    }
+
+    /// Returns whether `port` must answer on `node`, or `None` while the witnesses have yet to tell.
+    /// It must if it answers in the node's group, and a manager or a second node confirms that. So
+    /// neither the word nor the silence of one worker holds up another node.
+    fn must_answer(&self, node: &Node, port: u16) -> Option<bool> {
+        let witnesses = self.witnesses(node);
+        let group = node.address.as_ref().map(Address::group);
+        let is_peer = |other: &Node| other.address.as_ref().map(Address::group) == group;
+        let has_peers = witnesses.iter().any(|other| is_peer(other));
+        let results = || {
+            witnesses
+                .iter()
+                .filter_map(|other| Some((*other, self.probe(other, port)?)))
+        };
+        let best = |counts: &dyn Fn(&Node) -> bool| {
+            results()
+                .filter(|(other, _)| counts(other))
+                .map(|(_, answers)| answers)
+                .max()
+        };
+        let confirmed = if results().filter(|(_, answers)| *answers).count() > 1 {
+            Some(true)
+        } else if witnesses.is_empty() || !node.address.iter().any(|own| self.is_only_manager(own))
+        {
+            best(&|other| self.is_trusted(other))
+        } else {
+            Some(false)
+        };
+        match (best(&|other| !has_peers || is_peer(other)), confirmed) {
+            (Some(false), _) | (_, Some(false)) => Some(false),
+            (in_group, confirmed) => in_group.and(confirmed),
         }
     }
 
     pub(crate) fn ports_of(&self, node: &Node, ports: &BTreeSet<u16>) -> Ports {
-        let result = |node: &Node, port| self.traffic_of(node)?.ports.get(port).copied();
         let mut found = Ports::Answer;
         for port in ports {
-            let elsewhere = || {
-                let witnesses = self.witnesses(node).into_iter();
-                witnesses.filter_map(|other| result(other, port)).max()
-            };
-            match result(node, port) {
+            match self.probe(node, *port) {
                 Some(true) => {}
                 Some(false) if self.swarm.nodes.len() == 1 => {}
-                Some(false) => match elsewhere() {
+                Some(false) => match self.must_answer(node, *port) {
                     Some(true) => return Ports::Silent(*port),
                     Some(false) => {}
                     None => found = Ports::Unknown,
