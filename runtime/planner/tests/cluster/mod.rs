@@ -9,16 +9,17 @@ use std::time::Duration;
 
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Action, Address, Amount, Approval, Attachment, Availability, Batch, BootId, BootInstant,
-    BootReport, BootStage, Claim, ClusterState, ClusterUid, Consent, Container, ContentHash,
-    ControllerIdentity, DrainHazard, EnsembleMember, EnsembleReport, EnsembleScripts, EnsembleSpec,
-    EnsembleStage, Epoch, Failures, Generation, GroupSpec, HostProblem, HostWork, Inventory,
-    LeaseHolder, LeaseState, LoadBalancer, LocalData, MEMBER_LABEL, Machine, MachineId,
-    MachineState, ManagerStatus, MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now,
-    Operation, OperationKind, OwnershipTags, Phase, Plan, Policy, PublishedPort, Reachability,
-    Readiness, RevisionId, Role, START_FIRST, ServiceChange, ServiceHarm, ServiceMode,
-    ServiceShortage, SnapshotPolicy, Spec, StoppedUpdate, SwarmService, SwarmView, Task, TaskState,
-    Timestamp, Token, TrafficReport, UnmanagedResource, Volume, VolumeId, VolumeState, Workload,
+    Action, Address, Amount, Approval, Attachment, Authority, Availability, Batch, BootId,
+    BootInstant, BootReport, BootStage, Call, CallId, Claim, ClusterState, ClusterUid, Consent,
+    Container, ContentHash, ControllerIdentity, DrainHazard, EnsembleMember, EnsembleReport,
+    EnsembleScripts, EnsembleSpec, EnsembleStage, Epoch, Failures, Generation, GroupSpec,
+    HostProblem, HostWork, Inventory, LeaseHolder, LeaseState, LoadBalancer, LocalData,
+    MEMBER_LABEL, Machine, MachineId, MachineState, ManagerStatus, MemberSpec, NewNodeReason, Node,
+    NodeId, NodeRole, NodeState, Now, Operation, OperationKind, Outcome, OwnershipTags, Phase,
+    Plan, Policy, PublishedPort, Reachability, Readiness, RevisionId, Role, START_FIRST,
+    ServiceChange, ServiceHarm, ServiceMode, ServiceShortage, SnapshotPolicy, Spec, StoppedUpdate,
+    SwarmService, SwarmView, Task, TaskState, Timestamp, Token, TrafficReport, UnmanagedResource,
+    Volume, VolumeId, VolumeState, Workload,
 };
 use kit_planner::{ReconcileState, Specs, machine_request, plan};
 
@@ -44,6 +45,8 @@ pub struct TestCluster {
     pub hook: Option<(RevisionId, u32, Result<String, String>, u64)>,
     /// A member whose successor the provider has just refused.
     pub sold_out: Option<Address>,
+    /// True if the provider has confirmed the requests of an earlier plan for the same observation.
+    pub is_confirmed: bool,
     /// Times of observations in seconds. The last one is that of the plan.
     pub observations: Vec<u64>,
     /// Result of all observations before the last one, if it differs.
@@ -296,6 +299,7 @@ impl TestCluster {
             findings: Vec::new(),
             hook: None,
             sold_out: None,
+            is_confirmed: false,
             observations: vec![0, 900],
             earlier: None,
         }
@@ -549,6 +553,16 @@ impl TestCluster {
                 if has("database") {
                     add_database(&mut made);
                     self.set_last_good("db", "A");
+                }
+                if has("replica") {
+                    let (group, address) = (
+                        made.groups.get_mut("db").expect("a database"),
+                        Address::from("db.s2"),
+                    );
+                    made.members
+                        .insert(address.clone(), member_of(group, &address));
+                    group.members.push(address);
+                    group.count += 1;
                 }
                 if has("data-volume") {
                     set_field(
@@ -1030,6 +1044,7 @@ impl TestCluster {
                     }
                 }
             }
+            "confirmed" => self.is_confirmed = true,
             "sold-out" => self.sold_out = after("for").map(Address::from),
             "hook" => {
                 let count = after("saw").map_or(self.state.scaling["workers"].count, |it| {
@@ -1239,7 +1254,21 @@ impl TestCluster {
     }
 
     pub fn plan(&self) -> Plan {
-        self.plan_after(self.observe())
+        let (mut reconcile_state, inventory, now) = self.observe();
+        if self.is_confirmed {
+            for step in self.plan_after(self.observe()).steps {
+                let call = Call {
+                    id: CallId(0),
+                    address: step.address,
+                    authority: Authority::Lease(self.state.epoch),
+                    not_after: now.boot,
+                    action: step.action,
+                };
+                reconcile_state.sent(&call, now, &self.policy);
+                reconcile_state.answered(&call, &Outcome::Done, now, &self.policy);
+            }
+        }
+        self.plan_after((reconcile_state, inventory, now))
     }
 
     /// Returns the plan for a result of [`Self::observe`].
