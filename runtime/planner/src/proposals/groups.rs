@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use kit_model::{Address, Availability, Condition, GroupSpec, Machine, OperationKind, Phase, Role};
+use kit_model::{
+    Address, Availability, BlockedCondition, Condition, GroupSpec, Machine, OperationKind, Phase,
+    Role,
+};
 
 use crate::builder::{MAX_REPORTED_SLOTS, PlanBuilder, RESERVED_OPERATIONS};
 use crate::facts::member::{MemberContext, is_healthy_slot, works};
@@ -88,6 +91,12 @@ pub(crate) fn update_managers<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSp
 
 /// Opens the update of a member or slot, and plans its first step.
 fn start_update<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) -> StepResult {
+    let is_own = |blocked: &BlockedCondition| blocked.address.as_ref() == Some(&member.address);
+    if plan.facts.state.operations.contains_key(&member.address) && plan.blocked.iter().any(is_own)
+    {
+        // It has given way in this plan, and has reported why.
+        return Ok(());
+    }
     let permit = plan
         .gate()
         .admit(Disruption::new(Harm::Begin, Cause::Update, member))?;
