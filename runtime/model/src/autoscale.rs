@@ -8,7 +8,7 @@ use kit_graph::{Properties, Script};
 use serde::{Deserialize, Serialize};
 
 use crate::fields::{Parsed, duration, from_text, optional, required, script};
-use crate::{ClusterState, GroupSpec, Resources, Spec, Timestamp};
+use crate::{ClusterState, DrainHazard, GroupSpec, Resources, SCALE_DOWN_LABEL, Spec, Timestamp};
 
 /// Maximum time of one run of a hook.
 pub const HOOK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -76,6 +76,28 @@ pub struct Scaling {
     /// Size of its nodes as they reported it last, for the time when it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<Resources>,
+}
+
+/// What the removal of a node would destroy, although other nodes have room for its tasks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[serde(rename_all = "kebab-case")]
+pub enum KeepReason {
+    /// `owner` is a service or a container.
+    #[display("it has data of {owner}")]
+    Data { owner: String },
+    #[display("it has not reported its containers")]
+    Unreported,
+    #[display("it runs service {service}, which has the label {SCALE_DOWN_LABEL}")]
+    Label { service: String },
+    #[display("it runs the job {job}")]
+    Job { job: String },
+    #[display("it runs service {service}, and {hazard}")]
+    Hazard {
+        service: String,
+        hazard: DrainHazard,
+    },
+    #[display("it runs service {service}, which a new node would not get")]
+    Placement { service: String },
 }
 
 impl Autoscale {

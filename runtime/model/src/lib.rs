@@ -59,7 +59,7 @@ pub use action::{
     Action, Authority, Call, CallError, CallId, ErrorClass, Lease, MachineChange, MachineRequest,
     Outcome, ServiceChange, labels_of,
 };
-pub use autoscale::{Autoscale, HOOK_TIMEOUT, Hook, HookRun, Scaling};
+pub use autoscale::{Autoscale, HOOK_TIMEOUT, Hook, HookRun, KeepReason, Scaling};
 pub use backup_schedule::BackupSchedule;
 pub use boot::{
     BootDisk, BootDocument, BootReport, BootStage, DataDisk, EnsembleOrders, EnsembleReport,
@@ -138,6 +138,6 @@ pub use traits::{
 };
 pub use wording::Wording;
 pub use workload::{
-    BUDGET_LABEL, DrainHazard, ORDER_LABEL, Pin, START_FIRST, ServiceMode, SwarmService, Task,
-    TaskState, Workload,
+    BUDGET_LABEL, DrainHazard, ORDER_LABEL, Pin, SCALE_DOWN_LABEL, START_FIRST, ServiceMode,
+    SwarmService, Task, TaskState, Workload,
 };

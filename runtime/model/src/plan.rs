@@ -8,8 +8,8 @@ use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Action, Address, BootInstant, ClusterState, HostWork, MachineId, NodeId, ServiceHarm,
-    ServiceShortage, VolumeId, millis, serde_millis,
+    Action, Address, BootInstant, ClusterState, HostWork, KeepReason, MachineId, NodeId,
+    ServiceHarm, ServiceShortage, VolumeId, millis, serde_millis,
 };
 
 /// Plan of the next requests.
@@ -308,6 +308,28 @@ pub enum Condition {
         _ => format!("{tasks} waiting tasks"),
     })]
     NoRoom { tasks: u32, why: String },
+    /// Autoscaling does not remove a node.
+    #[display("{why}")]
+    NodeKept { why: KeepReason },
+    #[display("the other nodes have no room for its tasks")]
+    NodeNeeded,
+    /// An update goes on as soon as these tasks have room. It is overdue after the group's
+    /// `service_timeout`.
+    #[display("its update waits until the nodes have room for {} of service {service}", match tasks {
+        1 => "a task".to_owned(),
+        _ => format!("{tasks} tasks"),
+    })]
+    WaitingForRoom {
+        service: String,
+        tasks: u32,
+        is_overdue: bool,
+    },
+    /// A demoted node has erased its Raft state, and may still have a manager's certificate.
+    #[display("its node was demoted, and gets {} to renew its certificate", short_duration(*left))]
+    RenewingCertificate {
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
+    },
     #[display(
         "load balancer {load_balancer} drains its connections, at most {} left",
         short_duration(*left)
@@ -584,7 +606,10 @@ impl Condition {
             }
             Self::UpdateStopped { because, .. } => format!("kitc resume {because}"),
             Self::ServiceHarmed(harm) => format!("kitc resume {}", harm.address),
-            Self::ServiceWouldEnd { .. } => "kitc apply --allow-outage".to_owned(),
+            Self::ServiceWouldEnd { .. }
+            | Self::WaitingForRoom {
+                is_overdue: true, ..
+            } => "kitc apply --allow-outage".to_owned(),
             Self::RecoveryFailed { .. } | Self::NeedsRecovery { .. } => "kitc recover".to_owned(),
             Self::PromotedByHand { node } => format!("kitc docker node demote {node}"),
             Self::MassFailure { .. } | Self::WrongIp { .. } => format!("kitc replace{address}"),
@@ -662,7 +687,7 @@ impl Condition {
             Self::DependsOn { .. } | Self::WaitingForRemoval { .. } => ("KIT7046", Routine),
             Self::TransferringLeadership => ("KIT7047", Routine),
             Self::NodeUnknown { .. } => ("KIT7048", Routine),
-            Self::Demoting { .. } => ("KIT7049", Routine),
+            Self::Demoting { .. } | Self::RenewingCertificate { .. } => ("KIT7049", Routine),
             Self::CreatingNodes { .. } => ("KIT7050", Routine),
             Self::StoreCorrupt { .. } => ("KIT7054", NeedsAction),
             Self::RecoveryFailed { .. } => ("KIT7056", NeedsAction),
@@ -703,7 +728,14 @@ impl Condition {
             Self::EnsembleMemberDown { .. } => ("KIT7058", Other),
             Self::LeavingEnsemble { .. } => ("KIT7059", Routine),
             Self::EnsembleMemberNotStarted { .. } => ("KIT7060", NeedsAction),
-            Self::AutoscalingOnHold { .. } | Self::NoRoom { .. } => ("KIT7062", Autoscaling),
+            Self::AutoscalingOnHold { .. }
+            | Self::NoRoom { .. }
+            | Self::NodeKept { .. }
+            | Self::NodeNeeded => ("KIT7062", Autoscaling),
+            Self::WaitingForRoom {
+                is_overdue: true, ..
+            } => ("KIT7115", NeedsAction),
+            Self::WaitingForRoom { .. } => ("KIT7115", Routine),
             Self::LeavingLoadBalancer { .. }
             | Self::JoiningLoadBalancer { .. }
             | Self::NoStandby { .. }

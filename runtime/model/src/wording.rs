@@ -83,6 +83,11 @@ impl Condition {
             Self::ServiceHarmed(_) => {
                 "The remaining machines stay. Go back with `kitc rollback`, or remove the cause and continue"
             }
+            Self::WaitingForRoom {
+                is_overdue: true, ..
+            } => {
+                "It continues by itself then. Add nodes, lower the replicas, or continue without these tasks"
+            }
             Self::ServiceWouldEnd { .. } => "Change the service, or allow that",
             Self::DataAtRisk { .. } => "Move the data, or consent to its loss",
             Self::DataKept { .. } => "Repair the machine, or save the data and consent to its loss",

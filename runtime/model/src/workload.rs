@@ -24,6 +24,10 @@ pub const ORDER_LABEL: &str = "kit.drain-order";
 /// default is `stop-first`.
 pub const START_FIRST: &str = "start-first";
 
+/// Label of a service. With the value `false`, autoscaling removes no node that has a task of it.
+/// Updates and repairs ignore it.
+pub const SCALE_DOWN_LABEL: &str = "kit.scale-down";
+
 /// Budget of a service without a valid [`BUDGET_LABEL`].
 const DEFAULT_BUDGET: Amount = Amount::Percent(25);
 
@@ -52,6 +56,8 @@ pub struct SwarmService {
     pub budget_label: Option<String>,
     /// Value of [`ORDER_LABEL`], as its owner wrote it.
     pub order_label: Option<String>,
+    /// Value of [`SCALE_DOWN_LABEL`], as its owner wrote it.
+    pub scale_down_label: Option<String>,
     /// While it has Kit's temporary settings, the nodes that they exclude. [`Self::eligible`]
     /// ignores them.
     pub leaving: Option<BTreeSet<NodeId>>,
@@ -299,6 +305,27 @@ impl SwarmService {
             .filter(|label| ![START_FIRST, "stop-first"].contains(label))
     }
 
+    /// True if autoscaling must keep the nodes of its tasks. A misspelt value keeps them, too.
+    #[must_use]
+    pub fn keeps_its_nodes(&self) -> bool {
+        self.scale_down_label
+            .as_deref()
+            .is_some_and(|label| label != "true")
+    }
+
+    /// Returns its [`SCALE_DOWN_LABEL`] if that is neither `true` nor `false`.
+    #[must_use]
+    pub fn invalid_scale_down(&self) -> Option<&str> {
+        let label = self.scale_down_label.as_deref();
+        label.filter(|label| label.parse::<bool>().is_err())
+    }
+
+    /// True if a node takes only a limited number of its tasks.
+    #[must_use]
+    pub fn needs_room(&self) -> bool {
+        self.reserved != Resources::NONE || self.max_per_node.is_some()
+    }
+
     /// True if Kit's temporary settings exclude `node`.
     #[must_use]
     pub fn is_leaving(&self, node: &NodeId) -> bool {
@@ -369,12 +396,21 @@ impl SwarmService {
         self.ports.iter().filter(is_probed).map(|port| port.number)
     }
 
-    /// True if a slot has a second task. Tasks without a node count, because `replicas` has their
-    /// slots.
+    /// True if a slot has a second task.
     #[must_use]
     pub fn has_successor(&self) -> bool {
+        self.successors() > 0
+    }
+
+    /// Returns the number of slots with a second task. Tasks without a node count, because
+    /// `replicas` has their slots.
+    #[must_use]
+    pub fn successors(&self) -> usize {
+        let ServiceMode::Replicated(replicas) = self.mode else {
+            return 0;
+        };
         let tasks = self.tasks.iter().filter(|task| task.is_wanted()).count();
-        matches!(self.mode, ServiceMode::Replicated(replicas) if tasks > replicas as usize)
+        tasks.saturating_sub(replicas as usize)
     }
 
     /// Returns the next change that ends a move, or `None` while Docker has to start or stop a task first.

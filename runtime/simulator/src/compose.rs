@@ -14,7 +14,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use kit_model::{
     BUDGET_LABEL, Constraint, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard, LocalData, ORDER_LABEL,
-    PublishedPort, Resources, ServiceMode, SwarmService,
+    PublishedPort, Resources, SCALE_DOWN_LABEL, ServiceMode, SwarmService,
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -228,7 +228,7 @@ fn convert(
     let deploy = service.deploy.unwrap_or_default();
     let label = |name: &str| deploy.labels[name].as_str().map(str::to_owned);
     let is_misplaced = |name: &&str| service.labels.get(name).is_some() && label(name).is_none();
-    if let Some(name) = [BUDGET_LABEL, ORDER_LABEL, DATA_LABEL]
+    if let Some(name) = [BUDGET_LABEL, ORDER_LABEL, DATA_LABEL, SCALE_DOWN_LABEL]
         .into_iter()
         .find(is_misplaced)
     {
@@ -238,6 +238,7 @@ fn convert(
     let labelled = SwarmService {
         budget_label: label(BUDGET_LABEL),
         order_label: label(ORDER_LABEL),
+        scale_down_label: label(SCALE_DOWN_LABEL),
         data_label: label(DATA_LABEL),
         ..SwarmService::new(name, mode)
     };
@@ -247,6 +248,9 @@ fn convert(
             text,
             "a number or a percentage above 0",
         ));
+    }
+    if let Some(text) = labelled.invalid_scale_down() {
+        return Err(wrong(SCALE_DOWN_LABEL, text, "true or false"));
     }
     if let Some(text) = labelled.invalid_order() {
         return Err(wrong(ORDER_LABEL, text, "start-first or stop-first"));

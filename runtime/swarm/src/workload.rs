@@ -11,8 +11,8 @@ use itertools::Itertools as _;
 use jiff::{SignedDuration, Timestamp};
 use kit_model::{
     BUDGET_LABEL, Constraint, DATA_LABEL, DrainHazard, ENGINE_LABELS, LocalData, Mount, MountKind,
-    NodeAttributes, NodeId, ORDER_LABEL, PublishedPort, Resources, ServiceMode, SwarmService, Task,
-    TaskState,
+    NodeAttributes, NodeId, ORDER_LABEL, PublishedPort, Resources, SCALE_DOWN_LABEL, ServiceMode,
+    SwarmService, Task, TaskState,
 };
 
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
@@ -175,6 +175,7 @@ fn service_of(
         mode,
         budget_label: labels.remove(BUDGET_LABEL),
         order_label: labels.remove(ORDER_LABEL),
+        scale_down_label: labels.remove(SCALE_DOWN_LABEL),
         leaving: leaving.map(|nodes| nodes.into_iter().collect()),
         is_updating: matches!(
             update,

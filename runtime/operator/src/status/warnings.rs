@@ -2,7 +2,8 @@
 
 use kit_model::{
     Address, Availability, BUDGET_LABEL, ClusterState, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard,
-    GroupSpec, Monitoring, ORDER_LABEL, START_FIRST, Spec, SwarmView, Workload, overlap,
+    GroupSpec, Monitoring, ORDER_LABEL, SCALE_DOWN_LABEL, START_FIRST, Spec, SwarmView, Workload,
+    overlap,
 };
 
 use super::conditions::list;
@@ -124,6 +125,12 @@ fn service_warnings(swarm: &SwarmView) -> Vec<String> {
                 service.invalid_order(),
                 START_FIRST,
                 "ignores it",
+            ),
+            (
+                SCALE_DOWN_LABEL,
+                service.invalid_scale_down(),
+                "true or false",
+                "keeps its nodes",
             ),
             (
                 DATA_LABEL,
