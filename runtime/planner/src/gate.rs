@@ -263,6 +263,7 @@ impl<'s> Gate<'_, 's> {
             traffic_has_left:    Drain | Terminate | HandOver | Evict, Update | Removal,
             election_is_safe:    Begin | Demote | HandOver,     Update | Removal,
             node_is_drained:     Terminate,                     Update | Removal | Decided,
+            demotion_is_over:    Reboot | Terminate,            _,
             machine_is_not_own:  Reboot | Terminate,            _,
         }
         Ok(Permit(disruption))

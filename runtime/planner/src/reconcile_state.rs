@@ -327,6 +327,7 @@ impl ReconcileState {
         for wave in state.waves() {
             self.observe_wave(&seen, wave, observed);
         }
+        self.observe_votes(swarm, now);
         self.observe_tasks(swarm, now);
         self.observe_ports(swarm, now);
         self.timers.end_unconfirmed();
@@ -384,6 +385,16 @@ impl ReconcileState {
             let is_silent = |(port, answers): (&u16, &bool)| !answers && answered.contains(port);
             if report.ports.iter().any(is_silent) {
                 self.timers.confirm(Timer::Silent, node.as_str(), 0, now);
+            }
+        }
+    }
+
+    fn observe_votes(&mut self, swarm: &SwarmView, now: Now) {
+        for node in &swarm.nodes {
+            let (id, votes) = (node.id.as_str(), node.may_vote());
+            if votes || self.timers.get(Timer::Demoted, id).is_some() {
+                self.timers
+                    .confirm(Timer::Demoted, id, (!votes).into(), now);
             }
         }
     }

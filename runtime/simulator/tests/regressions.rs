@@ -383,3 +383,15 @@ fn managers_without_tasks_converge() {
         None
     );
 }
+
+#[test]
+fn promoted_worker_keeps_its_node_when_it_is_replaced() {
+    let cluster = SimulatedCluster::of_hosts(3, 1).expect("a cluster");
+    let faults = [
+        (FaultKind::Promote, "workers.w1@1min"),
+        (FaultKind::Replace, "workers.w1@2min"),
+    ];
+    let faults = faults.map(|(kind, text)| Fault::parse(kind, text).expect("a fault"));
+    let run = Simulator::new(cluster, Policy::default()).run(0, &faults, Duration::ZERO, false);
+    assert_eq!(run.violation, None);
+}

@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Address, Approval, Condition, EnsembleStage, MachineState, NodeId, Operation, Phase, Role,
+    Address, Approval, Condition, EnsembleStage, MachineState, Node, NodeId, NodeState, Operation,
+    Phase, Role,
 };
 
 use crate::facts::member::{MemberContext, is_being_demoted};
 use crate::gate::{Cause, Disruption, Gate, Harm};
 use crate::observation::members::NodeHealth;
 use crate::observation::quorum::{EnsemblePeers, majority};
+use crate::reconcile_state::timers::Timer;
 use crate::step::{Refusal, StepResult, Verdict, refuse, wait_until};
 
 impl<'s> Gate<'_, 's> {
@@ -281,6 +283,29 @@ impl<'s> Gate<'_, 's> {
         verdict.refuse(promoted.map(|node| Condition::PromotedByHand {
             node: node.id.clone(),
         }))
+    }
+
+    /// A demoted node erases its Raft state before it renews its certificate, and cannot return if
+    /// Docker stops in between. The API shows neither step. An idle engine needed 2 s, and SwarmKit
+    /// forces the renewal after 16 s.
+    pub(super) fn demotion_is_over(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (facts, member) = (self.facts, disruption.member);
+        let may_renew = |node: &&Node| !node.may_vote() && node.state != NodeState::Down;
+        let node = disruption.node.filter(may_renew);
+        let Some(node) = node.filter(|_| member.observed.volume().is_some()) else {
+            return Ok(());
+        };
+        let limit = facts.policy.stable_for;
+        match facts.elapsed(Timer::Demoted, node.id.as_str()) {
+            Some(elapsed) => wait_until(facts.timer(limit, elapsed), |left| {
+                Condition::RenewingCertificate { left }
+            }),
+            // The former leader may have demoted it.
+            None => wait_until(
+                facts.timer(limit, facts.reconcile_state.elected_for(facts.now)),
+                |left| Condition::AfterElection { left },
+            ),
+        }
     }
 
     /// A manager without a node must not get a vote while it is terminated. The new generation of

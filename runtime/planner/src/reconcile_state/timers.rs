@@ -29,6 +29,8 @@ pub(crate) enum Timer {
     PortClosed,
     /// The cluster state announces the demotion of a manager, or that a member leaves its ensemble.
     Demotion,
+    /// This leader has seen a node with a vote. Level 1 once it has lost that.
+    Demoted,
     /// A node with an operation is paused. It starts again when a service begins to leave the node.
     Paused,
     /// A node with an operation is drained.

@@ -128,6 +128,9 @@ pub(crate) struct DiskSwarm {
     pub(crate) node: Key,
     /// True if the node's certificate has expired.
     pub(crate) expired: bool,
+    /// True if it has a manager's certificate, and no Raft state.
+    #[serde(default)]
+    pub(crate) raft_lost: bool,
     /// Version of the Swarm's CA that signed the certificate.
     pub(crate) ca: u32,
 }

@@ -59,6 +59,8 @@ impl SimCloud {
         let joins = self.may_join(key);
         match (finding, disk) {
             (BootReport::CanRejoin, Some(disk)) => self.resume_node(key, &disk),
+            // Also a worker waits for an order to discard that state.
+            (BootReport::NewNode(NewNodeReason::RaftLost), _) => {}
             (BootReport::NewNode(_), _) if joins => {
                 // The real first manager knows a Swarm only from its disk, so it initializes a new
                 // one. `init_swarm` records if that was wrong.
@@ -133,6 +135,9 @@ impl SimCloud {
         let Some(disk) = disk else {
             return new_node(NewNodeReason::NoState);
         };
+        if disk.raft_lost {
+            return new_node(NewNodeReason::RaftLost);
+        }
         if disk.expired {
             return new_node(NewNodeReason::CertificateExpired);
         }

@@ -112,12 +112,14 @@ impl SimCloud {
                 if state != MachineState::Running {
                     return Err(wrong_state(machine, state, state.is_terminal()));
                 }
+                self.interrupt_demotion(key);
                 self.reboot_machine(key);
                 Ok(())
             }
             Action::TerminateMachine { machine } => {
                 let (key, state) = self.machine_for(machine)?;
                 if !matches!(state, MachineState::Terminated | MachineState::ShuttingDown) {
+                    self.interrupt_demotion(key);
                     self.terminate_machine(key);
                 }
                 Ok(())

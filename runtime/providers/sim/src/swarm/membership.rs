@@ -1,10 +1,16 @@
 //! Membership of the Swarm: initialization, joins with tickets, returning nodes and role changes.
 
+use std::time::Duration;
+
 use kit_model::{Approval, Availability, BootReport, NewNodeReason, NodeRole, NodeState};
 
 use super::{Entry, Link, Swarm};
 use crate::cloud::{InjectError, SimCloud, Timer};
 use crate::records::{DiskSwarm, Key, node_id};
+
+/// Time in which a demoted node gets a worker's certificate. An idle engine needs 2 s, and SwarmKit
+/// forces the renewal after this time.
+const RENEWAL_TIME: Duration = Duration::from_secs(16);
 
 impl SimCloud {
     /// Initializes the Swarm on the first manager.
@@ -48,6 +54,7 @@ impl SimCloud {
             is_unlabelled: false,
             ip: machine.ip,
             role,
+            demoted_at: None,
             availability: Availability::Active,
             availability_since: now,
             labels: std::sync::Arc::default(),
@@ -66,6 +73,7 @@ impl SimCloud {
             swarm: swarm.number,
             node,
             expired: false,
+            raft_lost: false,
             ca: swarm.ca,
         };
         self.write_disk(key, Some(state));
@@ -231,7 +239,11 @@ impl SimCloud {
         if !is_possible || swarm.leader.is_none() {
             return self.schedule(self.settings.role_time, Timer::RoleSettles(node));
         }
+        let erases_raft = votes && self.node_island(node) == Some(swarm.home);
         let swarm = &mut self.swarm;
+        if let Some(entry) = swarm.entries.get_mut(&node) {
+            entry.demoted_at = erases_raft.then_some(self.now);
+        }
         if votes {
             swarm.voters.remove(&node);
             if swarm.leader == machine {
@@ -244,6 +256,20 @@ impl SimCloud {
         swarm.renew_version(node);
         self.touch();
         self.update_raft();
+    }
+
+    /// Leaves a manager's certificate without Raft state on the volume of a machine that a request
+    /// stops just after its demotion. A crash at that moment is the fault `Wipe`.
+    pub(crate) fn interrupt_demotion(&mut self, key: Key) {
+        let node = self.machine_with_engine(key).and_then(|it| it.node);
+        let demoted_at = node.and_then(|node| self.swarm.entries.get(&node)?.demoted_at);
+        if demoted_at.is_some_and(|at| self.now < at + RENEWAL_TIME)
+            && let Some(volume) = self.attached_volume(key)
+            && let Some(volume) = self.volumes.get_mut(&volume)
+            && let Some(state) = &mut volume.disk.swarm
+        {
+            state.raft_lost = true;
+        }
     }
 
     /// Removes a node from the list.

@@ -80,6 +80,9 @@ pub(crate) struct Entry {
     pub(crate) is_unlabelled: bool,
     pub(crate) ip: Option<IpAddr>,
     pub(crate) role: NodeRole,
+    /// Time at which its running engine has erased its Raft state, unless it votes again.
+    #[serde(rename = "demoted_ms", default)]
+    pub(crate) demoted_at: Option<Timestamp>,
     pub(crate) availability: Availability,
     /// Time of the last change of the availability.
     #[serde(rename = "availability_ms")]
