@@ -53,6 +53,7 @@ impl<'s> PlanBuilder<'s> {
                 steps: Vec::new(),
                 wave: Vec::new(),
                 withdrawn: BTreeSet::new(),
+                scaled_down: Vec::new(),
                 waiting_managers: BTreeSet::new(),
                 unready_successor: OnceCell::new(),
             },

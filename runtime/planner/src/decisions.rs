@@ -28,6 +28,8 @@ pub(crate) struct Decisions<'s> {
     pub(crate) wave: Vec<&'s Node>,
     /// Nodes of waves whose readiness ports this plan may close.
     pub(crate) withdrawn: BTreeSet<&'s NodeId>,
+    /// Slots of one group with a permit to leave it, until the cluster state records that.
+    pub(crate) scaled_down: Vec<Address>,
     /// Managers whose next step has to wait.
     pub(crate) waiting_managers: BTreeSet<Address>,
     /// A new worker that is not ready yet, once a removal has asked for it.

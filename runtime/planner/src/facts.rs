@@ -1,6 +1,7 @@
 //! Facts about one observation. The gate and the life cycle read no clock: they ask here whether a
 //! limit is over, and get the rest of it only for their conditions.
 
+pub(crate) mod capacity;
 pub(crate) mod groups;
 pub(crate) mod member;
 pub(crate) mod services;
@@ -19,6 +20,7 @@ use kit_model::{
     SwarmView, Token,
 };
 
+use crate::facts::capacity::Capacity;
 use crate::facts::groups::Census;
 use crate::facts::member::{MemberContext, is_being_demoted};
 use crate::observation::members::{ObservedState, Specs};
@@ -53,6 +55,8 @@ pub(crate) struct Facts<'a> {
     /// Addresses of the nodes that the running update has created, once they are needed.
     updated_nodes: OnceCell<BTreeMap<&'a NodeId, &'a Address>>,
     pub(crate) reads_tasks: Cell<bool>,
+    /// Tasks and sizes of nodes, once they are needed.
+    capacity: OnceCell<Capacity<'a>>,
     /// Counts of each group, once they are needed.
     censuses: RefCell<BTreeMap<&'a str, Census>>,
 }
@@ -85,6 +89,7 @@ impl<'s> Facts<'s> {
             services: OnceCell::new(),
             updated_nodes: OnceCell::new(),
             reads_tasks: Cell::new(false),
+            capacity: OnceCell::new(),
             censuses: RefCell::default(),
         }
     }

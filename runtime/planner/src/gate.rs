@@ -28,6 +28,7 @@
 mod data;
 pub(crate) mod ensembles;
 mod groups;
+mod scaling;
 mod service_edits;
 mod services;
 mod traffic;
@@ -61,6 +62,9 @@ pub(crate) enum Harm {
     Terminate,
     /// Leave the leader's own machine to another manager, or to the operator.
     HandOver,
+    /// Take a slot out of a group with a range. Each later plan asks again with [`Cause::Decided`],
+    /// before it drains or terminates anything, and a refusal gives the slot back.
+    ScaleDown,
 }
 
 /// Reason for a disruption.
@@ -218,8 +222,8 @@ impl<'s> Gate<'_, 's> {
     pub(crate) fn admit<'m>(&self, disruption: Disruption<'m, 's>) -> StepResult<Permit<'m, 's>> {
         use Cause::{Broken, Decided, Down, Removal, Update};
         use Harm::{
-            Begin, Demote, Drain, Evict, HandOver, LeaveEnsemble, Reboot, Settings, Terminate,
-            Withdraw,
+            Begin, Demote, Drain, Evict, HandOver, LeaveEnsemble, Reboot, ScaleDown, Settings,
+            Terminate, Withdraw,
         };
         macro_rules! rules {
             ($($rule:ident: $harms:pat, $causes:pat,)*) => {$(
@@ -242,6 +246,9 @@ impl<'s> Gate<'_, 's> {
             group_can_spare:     Withdraw,                      Update,
             successors_remain:   Drain | Terminate,             Update,
             failures_are_few:    Begin | Reboot | Terminate | Evict, Update | Down | Broken,
+            node_is_unneeded:    ScaleDown,                     _,
+            node_is_disposable:  ScaleDown,                     _,
+            group_is_at_rest:    ScaleDown,                     Removal,
             failure_is_local:    Reboot | Terminate,            Down,
             host_is_idle:        Drain | Reboot | Terminate,    _,
             quorum_survives:     Begin | Drain | Demote | Reboot | Terminate | HandOver, _,

@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use kit_model::{
-    Action, Address, Approval, Availability, Batch, Condition, EnsembleStage, MEMBER_LABEL,
-    Machine, Node, NodeRole, Operation, OperationKind, Phase, ServiceChange, Step, Task, TaskState,
+    Action, Address, Approval, Availability, Batch, Condition, EnsembleStage, GroupSpec,
+    MEMBER_LABEL, Machine, Node, NodeRole, Operation, OperationKind, Phase, ServiceChange, Step,
+    Task, TaskState,
 };
 
 use crate::builder::{PlanBuilder, RESERVED_OPERATIONS};
 use crate::facts::member::MemberContext;
 use crate::gate::{Disruption, Harm, Permit, ServicePermit};
 use crate::observation::node_settings::wanted_labels;
+use crate::observation::saturating_count;
+use crate::scheduling::data::slots_without;
 use crate::step::StepResult;
 
 impl<'s> PlanBuilder<'s> {
@@ -68,6 +71,7 @@ impl<'s> PlanBuilder<'s> {
         match disruption.harm {
             Harm::Settings | Harm::Withdraw | Harm::LeaveEnsemble => {}
             Harm::Begin | Harm::Drain | Harm::Evict => self.join_wave(&disruption)?,
+            Harm::ScaleDown => self.decisions.scaled_down.push(member.address.clone()),
             Harm::Demote | Harm::Reboot | Harm::Terminate | Harm::HandOver => {
                 // The demotion of a stale voter stops nothing.
                 let is_stale = member.observed.has_healthy_voter() && !disruption.stops_voter();
@@ -77,6 +81,25 @@ impl<'s> PlanBuilder<'s> {
             }
         }
         Ok(disruption)
+    }
+
+    /// Chooses a slot for [`Self::remove_slots`].
+    pub(crate) fn scale_down(&mut self, permit: Permit<'_, 's>) -> StepResult {
+        self.redeem(permit, Harm::ScaleDown).map(drop)
+    }
+
+    /// Takes the chosen slots out of `group`, as far as the cluster state has space for the gaps.
+    /// Returns its new count.
+    pub(crate) fn remove_slots(&mut self, group: &GroupSpec) -> u32 {
+        let mut leaving = std::mem::take(&mut self.decisions.scaled_down);
+        while !leaving.is_empty() {
+            if let Some(skipped) = slots_without(&self.next_state, group, &leaving) {
+                self.decisions.next_state.set_slots(&group.name, skipped);
+                break;
+            }
+            leaving.truncate(leaving.len() / 2);
+        }
+        group.count - saturating_count(leaving.len())
     }
 
     /// Counts the start of an update or removal. The caller opens its operation or wave.

@@ -20,6 +20,8 @@ pub(crate) struct Census {
     pub(crate) out_of_service: u32,
     /// In a wave, with the former machine and without a successor.
     pub(crate) without_successor: u32,
+    /// Not healthy, and not among the last `max_unavailable` slots of a group with a range.
+    pub(crate) unhealthy_staying: u32,
     /// With a second machine.
     pub(crate) additional: u32,
     /// Down for no reason that Kit knows.
@@ -44,6 +46,14 @@ impl<'s> Facts<'s> {
                 }
                 census.additional += u32::from(member.observed.live().nth(1).is_some());
                 census.failed += u32::from(has_failed_unexpectedly(self, &member));
+            }
+            if group.autoscale.is_some() {
+                let staying = group
+                    .count
+                    .saturating_sub(group.max_unavailable.of(group.count));
+                for address in group.addresses().take(staying as usize) {
+                    census.unhealthy_staying += u32::from(!self.observed.is_healthy(&address));
+                }
             }
             census
         };

@@ -1,13 +1,14 @@
-//! The count of groups with a hook. The hook only proposes a number: bounds, cool-down and budget
-//! are decided here.
+//! The count of groups with a hook. The hook only proposes a number: bounds and cool-down are
+//! decided here, and the gate admits each slot that leaves.
 
 use std::time::Duration;
 
-use kit_model::{Address, Autoscale, GroupSpec, HOOK_TIMEOUT, Scaling};
+use kit_model::{Autoscale, GroupSpec, HOOK_TIMEOUT, Scaling};
 
 use crate::builder::PlanBuilder;
-use crate::observation::saturating_count;
-use crate::proposals::autoscale::hold;
+use crate::gate::{Cause, Disruption, Harm};
+use crate::proposals::autoscale::{Hold, hold};
+use crate::proposals::groups::has_new_slots;
 
 /// Changes the counts in the cluster state. The next plan creates or removes the machines.
 pub(crate) fn scale_for_hooks(plan: &mut PlanBuilder<'_>) {
@@ -45,10 +46,7 @@ fn next_scaling<'s>(
     };
     let count = match wanted_count(plan, group, autoscale) {
         Some(_) if !autoscale.cooldown_left(&current, now).is_zero() => group.count,
-        Some(wanted) if wanted < group.count => {
-            let lowest = wanted.max(group.count.saturating_sub(removable(plan, group)));
-            lowest.max(slots_with_data(plan, group))
-        }
+        Some(wanted) if wanted < group.count => shrink(plan, group, wanted),
         wanted => wanted.unwrap_or(group.count),
     };
     if count == group.count {
@@ -78,54 +76,35 @@ fn wanted_count(
         // A command such as `echo $((KIT_COUNT + 1))` must not count twice.
         Ok(wanted) => (is_recent && answer.count == group.count).then(|| autoscale.limit(*wanted)),
         Err(why) => {
-            hold(plan, group, why.to_string());
+            hold(plan, group, &Hold::HookFailed(why));
             None
         }
     }
 }
 
-/// Number of slots that autoscaling must keep for their data. Reports if that is all of them.
-fn slots_with_data(plan: &mut PlanBuilder<'_>, group: &GroupSpec) -> u32 {
-    let facts = plan.facts;
-    if facts.services().is_err() {
+/// Removes the last slots that the gate admits, down to the count `wanted`. Returns the new count.
+fn shrink(plan: &mut PlanBuilder<'_>, group: &GroupSpec, wanted: u32) -> u32 {
+    if has_new_slots(plan, &group.name) {
         return group.count;
     }
-    let count = saturating_count(
-        group
-            .addresses()
-            .filter(|slot| facts.data().has_data(slot))
-            .count(),
-    );
-    if count == group.count {
-        let why = "each remaining node has data; see `kitc explain KIT7096`".to_owned();
-        hold(plan, group, why);
+    let (mut slots, mut obstacle) = (Vec::from_iter(group.addresses()), None);
+    while plan.scaled_down.len() < (group.count - wanted) as usize
+        && let Some(address) = slots.pop()
+    {
+        let slot = plan.facts.member(&address);
+        let permit = plan
+            .gate()
+            .admit(Disruption::new(Harm::ScaleDown, Cause::Removal, &slot));
+        match permit.and_then(|permit| plan.scale_down(permit)) {
+            Ok(()) => {}
+            Err(refusal) if refusal.lets_next_go => {
+                obstacle.get_or_insert(Hold::NodeStays(address, refusal.condition));
+            }
+            Err(_) => return plan.remove_slots(group),
+        }
     }
-    count
-}
-
-/// Number of machines that may be removed now: none during another change of the group, else
-/// what is left of `max_unavailable`.
-pub(super) fn removable(plan: &PlanBuilder<'_>, group: &GroupSpec) -> u32 {
-    let (observed, state) = (&plan.facts.observed, &*plan.next_state);
-    let is_left = |address: &&Address| {
-        let member = observed.member(address);
-        address.group() == group.name && (member.has_machine() || !member.nodes.is_empty())
-    };
-    let is_changing = state
-        .operations
-        .keys()
-        .any(|address| address.group() == group.name)
-        || state.batches.iter().any(|batch| batch.group == group.name)
-        || observed.removed.iter().any(is_left);
-    if is_changing || !plan.facts.inventory.complete {
-        return 0;
+    if let Some(why) = obstacle.filter(|_| plan.scaled_down.is_empty()) {
+        hold(plan, group, &why);
     }
-    let allowed = group.max_unavailable.of(group.count);
-    let staying = group
-        .addresses()
-        .take(group.count.saturating_sub(allowed) as usize);
-    let unavailable = staying
-        .filter(|address| !observed.is_healthy(address))
-        .count();
-    allowed.saturating_sub(saturating_count(unavailable))
+    plan.remove_slots(group)
 }

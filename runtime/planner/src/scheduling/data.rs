@@ -293,6 +293,18 @@ impl<'a> DataView<'a> {
     }
 }
 
+/// Returns the gaps of `group` without these slots, if the cluster state has space for them.
+pub(crate) fn slots_without(
+    state: &ClusterState,
+    group: &GroupSpec,
+    leaving: &[Address],
+) -> Option<SkippedSlots> {
+    let leaving = BTreeSet::from_iter(leaving.iter().filter_map(Address::slot));
+    let slots = group.skipped.slots(group.count);
+    let skipped = SkippedSlots::between(slots.filter(|slot| !leaving.contains(slot)));
+    gaps_fit(state, &group.name, &skipped).then_some(skipped)
+}
+
 /// True if the cluster state has space for these gaps in the slots of `group`.
 pub(crate) fn gaps_fit(state: &ClusterState, group: &str, skipped: &SkippedSlots) -> bool {
     let others = state.skipped.iter().filter(|(name, _)| *name != group);

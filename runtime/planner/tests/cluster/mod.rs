@@ -470,6 +470,7 @@ impl TestCluster {
                 "stale" => service.has_stale_task = true,
                 "per-node" => service.max_per_node = value.parse().ok(),
                 "budget" => service.budget_label = Some(value.to_owned()),
+                "no-scale-down" => service.scale_down_label = Some("false".to_owned()),
                 "start-first" => service.order_label = Some(START_FIRST.to_owned()),
                 "leaving" => drop(service.leaving.get_or_insert_default().insert(node())),
                 "updating" => service.is_updating = true,

@@ -1,0 +1,170 @@
+//! The tasks of one observation, and the room that nodes have or will have for them.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use kit_model::{Address, Availability, GroupSpec, Node, NodeState, Resources};
+
+use crate::facts::Facts;
+use crate::scheduling::packing::{Demand, Load, Room, Template, can_spread};
+use crate::step::StepResult;
+
+/// The tasks of one observation, and the room for them.
+pub(crate) struct Capacity<'a> {
+    pub(crate) facts: &'a Facts<'a>,
+    pub(crate) load: Load<'a>,
+    /// A new node of each group.
+    pub(crate) templates: BTreeMap<&'a str, Template<'a>>,
+    /// The gate asks this for each removed node.
+    removals_fit: OnceCell<bool>,
+}
+
+impl<'s> Facts<'s> {
+    /// Returns the tasks and their room.
+    ///
+    /// # Errors
+    /// While the tasks are unknown.
+    pub(crate) fn capacity(&'s self) -> StepResult<&'s Capacity<'s>> {
+        self.services()?;
+        let template = |group: &'s GroupSpec| {
+            let recorded = self.state.scaling.get(&group.name);
+            let size = recorded.and_then(|scaling| scaling.size);
+            (
+                group.name.as_str(),
+                Template::new(self.observed, group, size),
+            )
+        };
+        Ok(self.capacity.get_or_init(|| Capacity {
+            facts: self,
+            load: Load::new(self.swarm.workload.services()),
+            templates: self.spec.groups.values().map(template).collect(),
+            removals_fit: OnceCell::new(),
+        }))
+    }
+}
+
+/// True if Docker gives `node` new tasks, or will when it has heard from it after an election.
+pub(crate) fn accepts_tasks(node: &Node) -> bool {
+    node.availability == Availability::Active
+        && matches!(node.state, NodeState::Ready | NodeState::Unknown)
+}
+
+impl<'a> Capacity<'a> {
+    /// Returns the nodes that the revision no longer has, in order of address.
+    pub(crate) fn removed_nodes(&self) -> impl Iterator<Item = (&'a Address, &'a Node)> {
+        let observed = self.facts.observed;
+        observed.removed.iter().flat_map(move |address| {
+            let nodes = observed.member(address).nodes.iter();
+            nodes.map(move |node| (*address, *node))
+        })
+    }
+
+    /// Returns the room on a node. One of a group with a range counts at most with the group's size,
+    /// so that a false report does not make the others look unneeded.
+    pub(crate) fn room_on(&self, node: &'a Node) -> Room<'a> {
+        let limit = node.address.as_ref().and_then(|address| {
+            let template = self.templates.get(address.group())?;
+            template.group.task_range().and(template.size)
+        });
+        let excess = limit.map_or(Resources::NONE, |limit| node.resources.without(limit));
+        self.load.room_on(node, node.resources.without(excess))
+    }
+
+    /// Returns the nodes that stay and accept tasks.
+    pub(crate) fn open_nodes(&self) -> impl Iterator<Item = &'a Node> {
+        let Facts { spec, swarm, .. } = *self.facts;
+        swarm.nodes.iter().filter(move |node| {
+            accepts_tasks(node) && node.address.iter().all(|address| spec.contains(address))
+        })
+    }
+
+    /// Returns the open nodes that are the only one of their member. An interrupted update leaves
+    /// two: one will go anyway, and a lower count would remove both.
+    pub(crate) fn sole_nodes(&self) -> impl Iterator<Item = &'a Node> {
+        let observed = self.facts.observed;
+        self.open_nodes().filter(move |node| {
+            let mut address = node.address.iter();
+            address.all(|address| observed.member(address).nodes.len() <= 1)
+        })
+    }
+
+    /// True if Kit creates no further machine for `address` until an operator resumes it.
+    pub(crate) fn has_failed(&self, address: &Address) -> bool {
+        let failures = self.facts.state.failures.get(address);
+        failures.is_some_and(|failures| failures.count >= self.facts.policy.max_failures)
+    }
+
+    /// Returns the room on all nodes, and on those that Kit is creating, repairing or updating.
+    pub(crate) fn present_and_coming_rooms(&'a self) -> Vec<Room<'a>> {
+        let facts = self.facts;
+        let mut rooms = Vec::from_iter(self.open_nodes().map(|node| self.room_on(node)));
+        for template in self.templates.values() {
+            for address in template.group.active_nodes() {
+                let nodes = &facts.observed.member(&address).nodes;
+                let is_closed_by_hand = facts.state.intent(&address).is_none()
+                    && nodes.iter().any(|node| node.is_ready());
+                let is_open = nodes.iter().any(|node| accepts_tasks(node));
+                if is_open || is_closed_by_hand || self.has_failed(&address) {
+                    continue;
+                }
+                rooms.push(match nodes.first().filter(|_| address.slot().is_none()) {
+                    Some(node) => self.room_on(node),
+                    None => self.load.room_on_new(template, address),
+                });
+            }
+        }
+        rooms
+    }
+
+    /// Returns the tasks that need another node without the removed and the `leaving` ones, and the
+    /// room on the nodes that are at rest.
+    pub(crate) fn without(&self, leaving: &[&'a Node]) -> (Vec<Demand<'a>>, Vec<Room<'a>>) {
+        let removed = self.removed_nodes().map(|(_, node)| node);
+        let gone = Vec::from_iter(leaving.iter().copied().chain(removed));
+        let mut tasks = Vec::from_iter(gone.iter().flat_map(|node| self.load.moving_from(node)));
+        let fits = |task: &&Demand<'_>| gone.iter().any(|node| task.service.fits(node));
+        tasks.extend(self.load.failed.iter().filter(fits));
+        let stays = |node: &&Node| {
+            let mut address = node.address.iter();
+            leaving.iter().all(|other| other.id != node.id)
+                && address.all(|address| self.facts.state.intent(address).is_none())
+        };
+        let others = self
+            .sole_nodes()
+            .take_while(|_| !tasks.is_empty())
+            .filter(stays);
+        let rooms = others.map(|node| self.room_on(node)).collect();
+        (tasks, rooms)
+    }
+
+    /// True if the other nodes can take the tasks of the removed ones, and no service ends with the
+    /// removed nodes of the groups with a range.
+    pub(crate) fn removals_fit(&self) -> bool {
+        *self.removals_fit.get_or_init(|| {
+            let spec = self.facts.spec;
+            let has_range = |address| {
+                spec.group_of(address)
+                    .and_then(GroupSpec::task_range)
+                    .is_some()
+            };
+            let own = self
+                .removed_nodes()
+                .filter(|(address, _)| has_range(*address));
+            let ids = BTreeSet::from_iter(own.map(|(_, node)| &node.id));
+            let mut services = self.facts.services().unwrap_or_default().iter();
+            let (tasks, rooms) = self.without(&[]);
+            can_spread(tasks, rooms)
+                && services.all(|it| !it.is_guarded() || it.why_ends(&ids, spec).is_none())
+        })
+    }
+
+    /// True if a waiting task would get a new node at `slot` once the `leaving` ones are gone.
+    pub(crate) fn would_grow_at(&self, slot: &Address, leaving: &[&Node]) -> bool {
+        let mut template = self.templates[slot.group()].clone();
+        template
+            .peers
+            .retain(|peer| leaving.iter().all(|node| node.id != peer.id));
+        let room = self.load.room_on_new(&template, slot.clone());
+        self.load.waiting.iter().any(|task| room.takes(*task))
+    }
+}
