@@ -328,6 +328,7 @@ impl ReconcileState {
             self.observe_wave(&seen, wave, observed);
         }
         self.observe_votes(swarm, now);
+        self.observe_unready(observed, now);
         self.observe_tasks(swarm, now);
         self.observe_ports(swarm, now);
         self.timers.end_unconfirmed();
@@ -395,6 +396,24 @@ impl ReconcileState {
             if votes || self.timers.get(Timer::Demoted, id).is_some() {
                 self.timers
                     .confirm(Timer::Demoted, id, (!votes).into(), now);
+            }
+        }
+    }
+
+    fn observe_unready(&mut self, observed: &ObservedState<'_>, now: Now) {
+        let groups = || observed.spec.groups.values();
+        if groups().all(|group| group.task_range().is_none()) {
+            return;
+        }
+        for address in groups().flat_map(|group| group.active_nodes()) {
+            if !observed
+                .member(&address)
+                .nodes
+                .iter()
+                .any(|node| node.is_ready())
+            {
+                self.timers
+                    .confirm(Timer::Unready, address.as_str(), 0, now);
             }
         }
     }

@@ -2,12 +2,32 @@
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use kit_model::{Address, Availability, GroupSpec, Node, NodeState, Resources};
+use kit_model::{Address, Availability, GroupSpec, Machine, Node, NodeState, Resources};
 
 use crate::facts::Facts;
+use crate::reconcile_state::timers::Timer;
 use crate::scheduling::packing::{Demand, Load, Room, Template, can_spread};
 use crate::step::StepResult;
+
+/// Time for which tasks wait for a node that is down: the default `grace`, and a reboot. A group
+/// that grows after it still has its node within the ten minutes of I34.
+const RETURN_WITHIN: Duration = Duration::from_secs(390);
+
+/// What tasks can expect of a member or slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Prospect {
+    /// Its node accepts tasks.
+    Open,
+    /// It gets a machine, its operation will open its node, or its node has only just failed.
+    Coming,
+    /// Nothing says when it accepts tasks again: a person has closed it, or it has been down for
+    /// long, for whatever reason.
+    Held,
+    /// Kit creates no further machine for it until an operator resumes it.
+    Lost,
+}
 
 /// The tasks of one observation, and the room for them.
 pub(crate) struct Capacity<'a> {
@@ -20,6 +40,38 @@ pub(crate) struct Capacity<'a> {
 }
 
 impl<'s> Facts<'s> {
+    pub(crate) fn prospect(&self, address: &Address) -> Prospect {
+        let (state, member) = (self.state, self.observed.member(address));
+        if member.nodes.iter().any(|node| accepts_tasks(node)) {
+            return Prospect::Open;
+        }
+        let failures = state.failures.get(address);
+        if failures.is_some_and(|failures| failures.count >= self.policy.max_failures) {
+            return Prospect::Lost;
+        }
+        let operation = state.intent(address);
+        let gets_machine = match operation {
+            Some(open) => member.live().all(|machine| {
+                machine.ownership.generation >= open.generation || self.is_given_up(machine)
+            }),
+            None => !member.has_machine() && member.nodes.is_empty(),
+        };
+        let is_coming = if member.nodes.iter().any(|node| node.is_ready()) {
+            operation.is_some() || !member.live().any(Machine::is_running)
+        } else {
+            // A further slot would get its machine no sooner. A member may wait for its volume.
+            (gets_machine && address.slot().is_some())
+                || !self
+                    .left(Timer::Unready, address.as_str(), RETURN_WITHIN)
+                    .is_zero()
+        };
+        if is_coming && !state.paused_members.contains_key(address) {
+            Prospect::Coming
+        } else {
+            Prospect::Held
+        }
+    }
+
     /// Returns the tasks and their room.
     ///
     /// # Errors
@@ -88,23 +140,14 @@ impl<'a> Capacity<'a> {
         })
     }
 
-    /// True if Kit creates no further machine for `address` until an operator resumes it.
-    pub(crate) fn has_failed(&self, address: &Address) -> bool {
-        let failures = self.facts.state.failures.get(address);
-        failures.is_some_and(|failures| failures.count >= self.facts.policy.max_failures)
-    }
-
-    /// Returns the room on all nodes, and on those that Kit is creating, repairing or updating.
+    /// Returns the room on all nodes, and on those that are [`Prospect::Coming`].
     pub(crate) fn present_and_coming_rooms(&'a self) -> Vec<Room<'a>> {
         let facts = self.facts;
         let mut rooms = Vec::from_iter(self.open_nodes().map(|node| self.room_on(node)));
         for template in self.templates.values() {
             for address in template.group.active_nodes() {
                 let nodes = &facts.observed.member(&address).nodes;
-                let is_closed_by_hand = facts.state.intent(&address).is_none()
-                    && nodes.iter().any(|node| node.is_ready());
-                let is_open = nodes.iter().any(|node| accepts_tasks(node));
-                if is_open || is_closed_by_hand || self.has_failed(&address) {
+                if facts.prospect(&address) != Prospect::Coming {
                     continue;
                 }
                 rooms.push(match nodes.first().filter(|_| address.slot().is_none()) {

@@ -22,6 +22,8 @@ pub(crate) struct Census {
     pub(crate) without_successor: u32,
     /// Not healthy, and not among the last `max_unavailable` slots of a group with a range.
     pub(crate) unhealthy_staying: u32,
+    /// Slots that autoscaling has added, and that have no node yet.
+    pub(crate) added: u32,
     /// With a second machine.
     pub(crate) additional: u32,
     /// Down for no reason that Kit knows.
@@ -44,6 +46,12 @@ impl<'s> Facts<'s> {
                         newest.is_some_and(|it| it.ownership.generation < wave.generation),
                     );
                 }
+                let intent = self.state.intent(&member.address);
+                census.added += u32::from(
+                    group.task_range().is_some()
+                        && member.observed.nodes.is_empty()
+                        && intent.is_none_or(|open| open.kind == OperationKind::Create),
+                );
                 census.additional += u32::from(member.observed.live().nth(1).is_some());
                 census.failed += u32::from(has_failed_unexpectedly(self, &member));
             }

@@ -286,7 +286,9 @@ impl<'s> Gate<'_, 's> {
     /// cause (I22). An operator's order or approval for this member ends the doubt.
     pub(crate) fn check_mass_failure(&self, member: &MemberContext<'s>) -> StepResult {
         let facts = self.facts;
-        let (unhealthy, total) = (facts.census(member.group).failed, member.group.count);
+        let census = facts.census(member.group);
+        // A group that grows for the tasks of these nodes proves nothing until its new ones join.
+        let (unhealthy, total) = (census.failed, member.group.count - census.added);
         let is_mass = unhealthy >= 2
             && u64::from(unhealthy) * 100
                 > u64::from(total) * u64::from(facts.policy.mass_failure_percent);

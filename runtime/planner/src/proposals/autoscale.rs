@@ -1,6 +1,6 @@
 //! The slots of groups with a range and without a hook. They follow the tasks of the Swarm.
 //!
-//! - A group grows for waiting tasks that fit no node, also none that boots or is being repaired.
+//! - A group grows for waiting tasks that fit no node, also none that the facts say is coming.
 //! - It shrinks by nodes whose tasks have fitted on the others for the whole cool-down. The gate
 //!   must admit their removal.
 //! - It takes a node back that is needed again before its machine ends.
@@ -17,7 +17,7 @@ use kit_model::{
 };
 
 use crate::builder::{MAX_REPORTED_SLOTS, PlanBuilder};
-use crate::facts::capacity::{Capacity, accepts_tasks};
+use crate::facts::capacity::{Capacity, Prospect, accepts_tasks};
 use crate::gate::{Cause, Disruption, Harm};
 use crate::observation::saturating_count;
 use crate::reconcile_state::timers::Timer;
@@ -387,7 +387,8 @@ fn add_node<'a>(
                 group: name,
                 max: range.max,
             }
-        } else if let Some(failed) = failed.find(|at| at.group() == name && capacity.has_failed(at))
+        } else if let Some(failed) =
+            failed.find(|at| at.group() == name && facts.prospect(at) == Prospect::Lost)
         {
             CannotGrow::MachinesFail(failed.clone())
         } else if count > 0 && template.size.is_none() {

@@ -50,6 +50,8 @@ pub(crate) enum Timer {
     Placeable,
     /// A service or job has a task without a node. The level is the number of nodes that accept tasks.
     Unplaced,
+    /// A member or slot has no ready node, in a cluster whose tasks decide the count of a group.
+    Unready,
 }
 
 /// Running timers by subject. One that an observation does not confirm ends.
