@@ -46,7 +46,7 @@ impl<'s> Decisions<'s> {
             || facts.state.waves().any(|wave| wave.group == group.name);
         let is_stopped =
             self.stopped_update(group).is_some() || facts.state.guard.stopped.is_some();
-        if is_stopped || (is_updating && was_former) {
+        if is_stopped || (was_former && (is_updating || facts.grows_with(former, group, address))) {
             last_good
         } else {
             current

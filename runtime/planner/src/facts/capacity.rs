@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kit_model::{Address, Availability, GroupSpec, Machine, Node, NodeState, Resources};
+use kit_model::{Address, Availability, GroupSpec, Machine, Node, NodeState, Resources, Spec};
 
 use crate::facts::Facts;
 use crate::reconcile_state::timers::Timer;
@@ -70,6 +70,32 @@ impl<'s> Facts<'s> {
         } else {
             Prospect::Held
         }
+    }
+
+    /// True if a slot of a group with a range gets its machine from `former`: that revision works on
+    /// a node, and no node of the committed one has passed its update. A creation watches no
+    /// service, and a load can ask for many at once.
+    pub(crate) fn grows_with(&self, former: &Spec, group: &GroupSpec, slot: &Address) -> bool {
+        let content = former.content_of(slot);
+        let Some(content) = content.filter(|it| group.autoscale.is_some() && **it != group.content)
+        else {
+            return false;
+        };
+        let works = |address: Address| {
+            let mut live = self.observed.member(&address).live();
+            self.observed.is_healthy(&address) && live.any(|it| it.ownership.content == *content)
+        };
+        let has_passed = |address: &&Address| {
+            address.group() == group.name
+                && self.state.intent(address).is_none()
+                && self.observed.is_healthy(address)
+        };
+        // The operator may have changed the file because the provider no longer has these machines.
+        let is_refused = self.state.failures.contains_key(slot)
+            || self.reconcile_state.unavailable.contains_key(content);
+        !is_refused
+            && !self.updated_nodes().values().any(has_passed)
+            && group.addresses().any(works)
     }
 
     /// Returns the tasks and their room.
