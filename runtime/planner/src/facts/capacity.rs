@@ -8,7 +8,7 @@ use kit_model::{Address, Availability, GroupSpec, Machine, Node, NodeState, Reso
 
 use crate::facts::Facts;
 use crate::reconcile_state::timers::Timer;
-use crate::scheduling::packing::{Demand, Load, Room, Template, can_spread};
+use crate::scheduling::packing::{Demand, Load, Room, Template, can_spread, left_over};
 use crate::step::StepResult;
 
 /// Time for which tasks wait for a node that is down: the default `grace`, and a reboot. A group
@@ -222,7 +222,8 @@ impl<'a> Capacity<'a> {
             let ids = BTreeSet::from_iter(own.map(|(_, node)| &node.id));
             let mut services = self.facts.services().unwrap_or_default().iter();
             let (tasks, rooms) = self.without(&[]);
-            can_spread(tasks, rooms)
+            // A removal that has begun goes on while some order fits.
+            (can_spread(tasks.clone(), &rooms) || left_over(tasks, rooms).is_empty())
                 && services.all(|it| !it.is_guarded() || it.why_ends(&ids, spec).is_none())
         })
     }

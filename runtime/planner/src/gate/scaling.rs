@@ -30,7 +30,7 @@ impl<'s> Gate<'_, 's> {
             capacity.removals_fit()
         } else {
             let (tasks, rooms) = capacity.without(&leaving);
-            can_spread(tasks, rooms)
+            can_spread(tasks, &rooms)
         };
         let is_needed = !fits || capacity.would_grow_at(&member.address, &leaving);
         Verdict::GiveWay.refuse(is_needed.then_some(Condition::NodeNeeded))

@@ -2,8 +2,10 @@
 //! reservations, constraints, platforms, `max_replicas_per_node` and host ports. Plugins and generic
 //! resources are unknown here.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
+use itertools::Itertools as _;
 use kit_model::{
     Address, GroupSpec, Node, NodeId, Resources, ServiceMode, Spec, SwarmService, TaskState,
 };
@@ -24,6 +26,8 @@ pub(crate) struct Demand<'a> {
     pub(crate) reserved: Resources,
     /// True if it waits for room on one node, as that of a global service or job does.
     is_bound: bool,
+    /// True if Docker has created the task that replaces it.
+    has_successor: bool,
 }
 
 /// The tasks that Docker wants to run.
@@ -47,6 +51,7 @@ impl<'a> Load<'a> {
                 service,
                 reserved,
                 is_bound,
+                has_successor: false,
             };
             if service.mode == ServiceMode::Global {
                 load.global.push(demand(service.reserved, false));
@@ -62,13 +67,20 @@ impl<'a> Load<'a> {
                         .map(|_| demand(service.reserved, false)),
                 );
             }
+            // Docker moves `parallelism` tasks at a time. They are alike, so any may count.
+            let mut successors = service.successors();
             for task in wanted {
                 if task.state == TaskState::Unplaced {
                     load.waiting
                         .push(demand(task.reserved, task.node.is_some()));
                 } else if let Some(node) = &task.node {
                     let tasks = load.by_node.entry(node).or_default();
-                    tasks.push(demand(task.reserved, false));
+                    let has_successor = successors > 0 && service.is_leaving(node);
+                    successors -= usize::from(has_successor);
+                    tasks.push(Demand {
+                        has_successor,
+                        ..demand(task.reserved, false)
+                    });
                 }
             }
         }
@@ -82,12 +94,8 @@ impl<'a> Load<'a> {
     /// Returns the tasks that need another node if `node` goes. A task that is being moved already
     /// has its successor there.
     pub(crate) fn moving_from(&self, node: &Node) -> impl Iterator<Item = Demand<'a>> {
-        let mut moved = BTreeSet::new();
         let tasks = self.on(node).iter().copied();
-        tasks.filter(move |&Demand { service, .. }| {
-            let is_moving = service.is_leaving(&node.id) && service.has_successor();
-            service.mode != ServiceMode::Global && !(is_moving && moved.insert(&service.name))
-        })
+        tasks.filter(|task| task.service.mode != ServiceMode::Global && !task.has_successor)
     }
 
     /// Returns what the tasks on `node` leave of `size`.
@@ -274,13 +282,57 @@ impl<'a> Room<'a> {
     }
 }
 
-/// True if Docker finds room for all `tasks`. It gives each to the node with the fewest tasks of its
-/// service, in any order. Here the small ones come first, which leaves the least for the large ones.
-pub(crate) fn can_spread<'a>(mut tasks: Vec<Demand<'a>>, mut rooms: Vec<Room<'a>>) -> bool {
-    tasks.sort_by_key(|task| task.reserved);
-    tasks.into_iter().all(|task| {
-        let fitting = rooms.iter_mut().filter(|room| room.takes(task));
-        let room = fitting.min_by_key(|room| (room.tasks_of(task.service), room.services.len()));
-        room.map(|room| room.add(task)).is_some()
+/// True if Docker finds room for all `tasks`, also in an unlucky order. It gives each to the node
+/// with the fewest tasks of its service, and then with the fewest tasks.
+///
+/// Each service comes last in one try, and the others take the room that it needs where Docker has
+/// the choice.
+pub(crate) fn can_spread<'a>(mut tasks: Vec<Demand<'a>>, rooms: &[Room<'a>]) -> bool {
+    tasks.sort_by_key(|task| (task.reserved, &task.service.name));
+    let spreads = |last: Demand<'a>, mut order: Vec<Demand<'a>>| {
+        order.sort_by_key(|task| task.service.name == last.service.name);
+        let mut rooms = rooms.to_vec();
+        order.into_iter().all(|task| {
+            let fitting = rooms.iter_mut().filter(|room| room.takes(task));
+            let room = fitting.min_by_key(|room| {
+                let places = |free: Resources| free.room_for(last.reserved);
+                let is_harmless = !room.takes(last)
+                    || places(room.free) == places(room.free.without(task.reserved));
+                (
+                    room.tasks_of(task.service),
+                    room.services.len(),
+                    is_harmless,
+                )
+            });
+            room.map(|room| room.add(task)).is_some()
+        })
+    };
+    let mut services = tasks
+        .iter()
+        .dedup_by(|a, b| (a.reserved, &a.service.name) == (b.reserved, &b.service.name));
+    services.all(|last| {
+        // Each other task can fill one node.
+        let needed = if last.service.needs_room() || last.reserved != Resources::NONE {
+            tasks.len()
+        } else {
+            1
+        };
+        let mut fitting = rooms.iter().filter(|room| room.takes(*last));
+        fitting.nth(needed - 1).is_some()
+            || (spreads(*last, tasks.clone())
+                && spreads(*last, tasks.iter().rev().copied().collect()))
     })
+}
+
+/// Returns the tasks that are left if each takes the first room that fits, the largest one first.
+pub(crate) fn left_over<'a>(
+    mut tasks: Vec<Demand<'a>>,
+    mut rooms: Vec<Room<'a>>,
+) -> Vec<Demand<'a>> {
+    tasks.sort_by_key(|task| Reverse(task.reserved));
+    tasks.retain(|task| {
+        let room = rooms.iter_mut().find(|room| room.takes(*task));
+        room.map(|room| room.add(*task)).is_none()
+    });
+    tasks
 }
