@@ -17,6 +17,9 @@ pub const HOOK_TIMEOUT: Duration = Duration::from_secs(10);
 const INTERVAL: Duration = Duration::from_secs(30);
 const COOLDOWN: Duration = Duration::from_mins(5);
 
+/// Number of times that the cool-down of a removal can double: from 5 to 40 minutes.
+const MAX_DOUBLINGS: u8 = 3;
+
 /// Autoscaling settings of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Autoscale {
@@ -76,6 +79,12 @@ pub struct Scaling {
     /// Size of its nodes as they reported it last, for the time when it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<Resources>,
+    /// Time of its last removal by the clock of the controller, unless it has grown since.
+    #[serde(rename = "removed_wall_ms", skip_serializing_if = "Option::is_none")]
+    pub removed_at: Option<Timestamp>,
+    /// Number of removals in a row after which it has soon grown again, at most 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub undone: Option<u8>,
 }
 
 /// What the removal of a node would destroy, although other nodes have room for its tasks.
@@ -128,12 +137,52 @@ impl Autoscale {
         count.clamp(self.min, self.max)
     }
 
-    /// Returns the time until the count may change again.
+    /// Returns the time until the count may fall again.
     #[must_use]
     pub fn cooldown_left(&self, scaling: &Scaling, now: Timestamp) -> Duration {
+        let cooldown = self.removal_cooldown(scaling, now);
         scaling
             .cooldown_from
-            .map_or(Duration::ZERO, |at| self.cooldown.saturating_sub(now - at))
+            .map_or(Duration::ZERO, |at| cooldown.saturating_sub(now - at))
+    }
+
+    /// Returns the cool-down of the next removal. Each one that was soon undone doubles it: two
+    /// minutes of load in every ten once created and deleted six machines in an hour.
+    #[must_use]
+    pub fn removal_cooldown(&self, scaling: &Scaling, now: Timestamp) -> Duration {
+        if self.has_removal_lasted(scaling, now) {
+            self.cooldown
+        } else {
+            self.doubled(scaling)
+        }
+    }
+
+    fn doubled(&self, scaling: &Scaling) -> Duration {
+        let doublings = scaling.undone.unwrap_or(0).min(MAX_DOUBLINGS);
+        self.cooldown.saturating_mul(1 << doublings)
+    }
+
+    /// True if the group has not grown for two cool-downs after its last removal.
+    fn has_removal_lasted(&self, scaling: &Scaling, now: Timestamp) -> bool {
+        let soon = self.doubled(scaling).saturating_mul(2);
+        scaling.removed_at.is_some_and(|at| now - at > soon)
+    }
+
+    /// Returns the record after a change to `count`. It keeps the start of the cool-down.
+    #[must_use]
+    pub fn resized(&self, mut scaling: Scaling, count: u32, now: Timestamp) -> Scaling {
+        if count == scaling.count {
+            return scaling;
+        }
+        if self.has_removal_lasted(&scaling, now) {
+            (scaling.removed_at, scaling.undone) = (None, None);
+        }
+        if count < scaling.count {
+            scaling.removed_at = Some(now);
+        } else if scaling.removed_at.take().is_some() {
+            scaling.undone = Some(scaling.undone.unwrap_or(0).min(MAX_DOUBLINGS - 1) + 1);
+        }
+        Scaling { count, ..scaling }
     }
 }
 

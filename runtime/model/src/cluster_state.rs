@@ -15,7 +15,7 @@ use crate::{
 
 /// Format that controllers of this version write. They also read that of the version before.
 /// A new field of the standard library raises it too, because older controllers would ignore it.
-pub const STATE_FORMAT: u32 = 17;
+pub const STATE_FORMAT: u32 = 18;
 
 /// Last format that changed the fields of the cluster state itself. Later ones only add fields to
 /// the standard library, so their state needs no conversion.

@@ -20,7 +20,7 @@ pub struct AutoscaleReport {
     pub max: u32,
     /// Last answer of its hook. None if it failed, or the leader's status is not visible.
     pub wanted: Option<u32>,
-    /// Time until the count may change again.
+    /// Time until the count may fall again.
     #[serde(rename = "cooldown_left_ms", with = "serde_millis")]
     pub cooldown_left: Duration,
 }

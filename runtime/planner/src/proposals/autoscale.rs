@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use kit_model::{
-    Address, Autoscale, Condition, GroupSpec, Node, Scaling, SkippedSlots, SwarmService,
+    Address, Autoscale, Condition, GroupSpec, Node, Scaling, SkippedSlots, SwarmService, Timestamp,
+    short_duration,
 };
 
 use crate::builder::{MAX_REPORTED_SLOTS, PlanBuilder};
@@ -88,6 +89,28 @@ pub(super) enum Hold<'a> {
     HookFailed(&'a dyn std::fmt::Display),
     #[display("{_0} is not needed, but stays: {_1}")]
     NodeStays(Address, Condition),
+    #[display(
+        "the group grew again soon after its last removal, so the next one waits {} instead of {} (`autoscale.cooldown`)",
+        short_duration(*longer),
+        short_duration(*usual)
+    )]
+    RemovalUndone {
+        longer: Duration,
+        usual: Duration,
+    },
+}
+
+/// Returns the reason for a cool-down that has exceeded the one of the file, and still lasts.
+pub(super) fn longer_cooldown(
+    range: &Autoscale,
+    scaling: &Scaling,
+    now: Timestamp,
+) -> Option<Hold<'static>> {
+    let (usual, longer) = (range.cooldown, range.removal_cooldown(scaling, now));
+    let elapsed = now - scaling.cooldown_from?;
+    (usual..longer)
+        .contains(&elapsed)
+        .then_some(Hold::RemovalUndone { longer, usual })
 }
 
 pub(super) fn hold(plan: &mut PlanBuilder<'_>, group: &GroupSpec, why: &Hold<'_>) {
@@ -97,16 +120,16 @@ pub(super) fn hold(plan: &mut PlanBuilder<'_>, group: &GroupSpec, why: &Hold<'_>
 }
 
 /// Adds slots to a group, and ends its cool-down.
-fn add_slots(plan: &mut PlanBuilder<'_>, group: &GroupSpec, added: &[u32]) {
+fn add_slots(plan: &mut PlanBuilder<'_>, group: &GroupSpec, range: &Autoscale, added: &[u32]) {
     let slots = group.skipped.slots(group.count);
     let skipped = SkippedSlots::between(slots.chain(added.iter().copied()).sorted());
     if gaps_fit(&plan.next_state, &group.name, &skipped) {
         plan.state_mut().set_slots(&group.name, skipped);
     }
+    let count = group.count + saturating_count(added.len());
     let scaling = Scaling {
-        count: group.count + saturating_count(added.len()),
         cooldown_from: None,
-        ..scaling_of(plan, group)
+        ..range.resized(scaling_of(plan, group), count, plan.facts.now.wall)
     };
     plan.state_mut().set_scaling(&group.name, scaling);
 }
@@ -145,7 +168,7 @@ fn confirm_removals(plan: &mut PlanBuilder<'_>, group: &GroupSpec) -> bool {
             .take((range.max - group.count) as usize),
     );
     if !slots.is_empty() {
-        add_slots(plan, group, &slots);
+        add_slots(plan, group, range, &slots);
     }
     !slots.is_empty()
 }
@@ -205,8 +228,10 @@ fn grow<'s>(
         }
     }
     if is_due {
-        for (name, slots) in added {
-            add_slots(plan, &facts.spec.groups[name], &slots);
+        for (group, range) in groups {
+            if let Some(slots) = added.get(group.name.as_str()) {
+                add_slots(plan, group, range, slots);
+            }
         }
         return true;
     }
@@ -253,7 +278,7 @@ fn shrink<'s>(
                 admit(Harm::Begin).map(|_| permit)
             }
             Ok(_) | Err(_) => {
-                (is_any_spare, obstacle) = (true, None);
+                (is_any_spare, obstacle) = (true, longer_cooldown(range, &scaling, now));
                 break;
             }
         };
@@ -274,7 +299,7 @@ fn shrink<'s>(
     } else {
         scaling.cooldown_from = None;
     }
-    scaling.count = plan.remove_slots(group);
+    scaling = range.resized(scaling, plan.remove_slots(group), now);
     let has_shrunk = scaling.count < group.count;
     if !has_shrunk && let Some(why) = obstacle {
         hold(plan, group, &why);

@@ -7,7 +7,7 @@ use kit_model::{Autoscale, GroupSpec, HOOK_TIMEOUT, Scaling};
 
 use crate::builder::PlanBuilder;
 use crate::gate::{Cause, Disruption, Harm};
-use crate::proposals::autoscale::{Hold, hold};
+use crate::proposals::autoscale::{Hold, hold, longer_cooldown};
 use crate::proposals::groups::has_new_slots;
 
 /// Changes the counts in the cluster state. The next plan creates or removes the machines.
@@ -43,19 +43,28 @@ fn next_scaling<'s>(
         count: group.count,
         cooldown_from: recorded.cooldown_from.map(|at| at.min(now)),
         size: None,
+        ..*recorded
     };
+    let is_cooling = current
+        .cooldown_from
+        .is_some_and(|at| now - at < autoscale.cooldown);
     let count = match wanted_count(plan, group, autoscale) {
-        Some(_) if !autoscale.cooldown_left(&current, now).is_zero() => group.count,
-        Some(wanted) if wanted < group.count => shrink(plan, group, wanted),
+        Some(_) if is_cooling => group.count,
+        Some(wanted) if wanted < group.count => match longer_cooldown(autoscale, &current, now) {
+            Some(why) => {
+                hold(plan, group, &why);
+                group.count
+            }
+            None => shrink(plan, group, wanted),
+        },
         wanted => wanted.unwrap_or(group.count),
     };
     if count == group.count {
         current
     } else {
         Scaling {
-            count,
             cooldown_from: Some(now),
-            size: None,
+            ..autoscale.resized(current, count, now)
         }
     }
 }

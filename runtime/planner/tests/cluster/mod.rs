@@ -1035,6 +1035,9 @@ impl TestCluster {
                     count: words[1].parse().expect("a count"),
                     cooldown_from: changed_at,
                     size: after("size").map(resources),
+                    removed_at: after("removed")
+                        .map(|seconds| at(seconds.parse().expect("a time")).wall),
+                    undone: after("undone").map(|times| times.parse().expect("a number")),
                 };
                 self.state.scaling.insert("workers".to_owned(), scaling);
             }
@@ -1576,8 +1579,11 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
         let size = scaling.size.filter(|size| former != Some(*size));
         let _ = writeln!(
             text,
-            "  {group}: count {}{}{}",
+            "  {group}: count {}{}{}{}",
             scaling.count,
+            scaling
+                .undone
+                .map_or(String::new(), |times| format!(", {times} undone")),
             changed.unwrap_or_default(),
             size.map_or(String::new(), |size| format!(", nodes have {size}"))
         );
