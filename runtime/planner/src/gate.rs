@@ -263,6 +263,7 @@ impl<'s> Gate<'_, 's> {
             standby_is_ready:    Begin | Withdraw | Drain | Terminate | HandOver | Evict, Update | Removal,
             new_place_is_ready:  Evict,                         _,
             one_wave_at_a_time:  Begin | Drain | Evict,         Update | Removal,
+            tasks_fit_elsewhere: Withdraw | Drain,              Update,
             services_have_room:  Begin | Drain | Evict,         Update | Removal,
             services_survive:    Begin | Drain | Evict,         Update | Removal,
             rollouts_are_over:   Begin | Drain | Evict,         Update | Removal,

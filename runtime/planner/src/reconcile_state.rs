@@ -429,6 +429,11 @@ impl ReconcileState {
                 self.timers
                     .confirm(Timer::Unplaced, &service.name, open_nodes as u64, now);
             }
+            let lacks_room = service.needs_room() && has(service, TaskState::Unplaced);
+            if lacks_room || self.timers.get(Timer::Placed, &service.name).is_some() {
+                self.timers
+                    .confirm(Timer::Placed, &service.name, (!lacks_room).into(), now);
+            }
             if has(service, TaskState::Starting) {
                 self.timers.confirm(Timer::Starting, &service.name, 0, now);
             } else {

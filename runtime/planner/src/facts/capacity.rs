@@ -4,7 +4,9 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kit_model::{Address, Availability, GroupSpec, Machine, Node, NodeState, Resources, Spec};
+use kit_model::{
+    Address, Availability, GroupSpec, Machine, Node, NodeState, Phase, Resources, Spec,
+};
 
 use crate::facts::Facts;
 use crate::reconcile_state::timers::Timer;
@@ -37,6 +39,8 @@ pub(crate) struct Capacity<'a> {
     pub(crate) templates: BTreeMap<&'a str, Template<'a>>,
     /// The gate asks this for each removed node.
     removals_fit: OnceCell<bool>,
+    /// The gate asks this for each node of a wave.
+    stranded: OnceCell<Vec<Demand<'a>>>,
 }
 
 impl<'s> Facts<'s> {
@@ -98,6 +102,26 @@ impl<'s> Facts<'s> {
             && group.addresses().any(works)
     }
 
+    /// True if a wave is about to drain `node`, and its successor accepts tasks. So its slot brings
+    /// no further room.
+    pub(crate) fn is_replaced(&'s self, node: &Node) -> bool {
+        let Some((slot, wave)) = node
+            .address
+            .as_ref()
+            .and_then(|it| Some((it, self.state.wave_of(it)?)))
+        else {
+            return false;
+        };
+        let member = self.member(slot);
+        let is_new = |node: &Node| node.generation >= Some(wave.generation);
+        let is_successor = |other: &&Node| {
+            is_new(other) && accepts_tasks(other) && self.has_wanted_settings(&member, other)
+        };
+        matches!(wave.phase, Phase::Surge | Phase::Drain)
+            && !is_new(node)
+            && member.observed.nodes.iter().any(is_successor)
+    }
+
     /// Returns the tasks and their room.
     ///
     /// # Errors
@@ -117,6 +141,7 @@ impl<'s> Facts<'s> {
             load: Load::new(self.swarm.workload.services()),
             templates: self.spec.groups.values().map(template).collect(),
             removals_fit: OnceCell::new(),
+            stranded: OnceCell::new(),
         }))
     }
 }
@@ -152,7 +177,9 @@ impl<'a> Capacity<'a> {
     pub(crate) fn open_nodes(&self) -> impl Iterator<Item = &'a Node> {
         let Facts { spec, swarm, .. } = *self.facts;
         swarm.nodes.iter().filter(move |node| {
-            accepts_tasks(node) && node.address.iter().all(|address| spec.contains(address))
+            accepts_tasks(node)
+                && !self.facts.is_replaced(node)
+                && node.address.iter().all(|address| spec.contains(address))
         })
     }
 
@@ -225,6 +252,28 @@ impl<'a> Capacity<'a> {
             // A removal that has begun goes on while some order fits.
             (can_spread(tasks.clone(), &rooms) || left_over(tasks, rooms).is_empty())
                 && services.all(|it| !it.is_guarded() || it.why_ends(&ids, spec).is_none())
+        })
+    }
+
+    /// Returns the tasks that are still on replaced nodes.
+    pub(crate) fn replaced_tasks(&self) -> impl Iterator<Item = Demand<'a>> {
+        let nodes = self
+            .facts
+            .swarm
+            .nodes
+            .iter()
+            .filter(|node| self.facts.is_replaced(node));
+        nodes.flat_map(|node| self.load.moving_from(node))
+    }
+
+    /// Returns those of them for which no other node has room.
+    pub(crate) fn stranded(&self) -> &[Demand<'a>] {
+        self.stranded.get_or_init(|| {
+            let tasks = self
+                .replaced_tasks()
+                .filter(|task| task.service.needs_room());
+            let rooms = self.open_nodes().map(|node| self.room_on(node));
+            left_over(tasks.collect(), rooms.collect())
         })
     }
 

@@ -3,7 +3,8 @@
 //! Nobody has asked for such a removal, so no consent applies to it, and it never asks for one.
 
 use kit_model::{
-    Address, Amount, Condition, KeepReason, Node, NodeState, ServiceMode, SwarmService,
+    Address, Amount, Availability, Condition, KeepReason, Node, NodeState, ServiceMode,
+    SwarmService,
 };
 
 use crate::facts::Facts;
@@ -14,6 +15,43 @@ use crate::scheduling::placement::unmet_on_new_node;
 use crate::step::{StepResult, Verdict, refuse, wait_for};
 
 impl<'s> Gate<'_, 's> {
+    /// A node whose successor has joined is drained only if its tasks have room. Other tasks may have
+    /// filled the successor. A service may be left with as many tasks as it had before the wave.
+    pub(super) fn tasks_fit_elsewhere(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (facts, member) = (self.facts, disruption.member);
+        let guard = &self.decisions.next_state.guard;
+        let Some(node) = disruption
+            .node
+            .filter(|node| !guard.may_end && facts.is_replaced(node))
+        else {
+            return Ok(());
+        };
+        let capacity = facts.capacity()?;
+        if node.availability == Availability::Drain {
+            return Ok(());
+        }
+        let mut services = facts
+            .services()?
+            .iter()
+            .filter(|health| health.is_guarded());
+        refuse(services.find_map(|health| {
+            let name = &health.service.name;
+            let own = capacity
+                .stranded()
+                .iter()
+                .filter(|task| task.service.name == *name);
+            let tasks = saturating_count(own.count());
+            let is_harmed = tasks > 0 && tasks + health.unplaced > guard.excused(name).unwrap_or(0);
+            is_harmed.then(|| Condition::WaitingForRoom {
+                service: name.clone(),
+                tasks,
+                is_overdue: facts
+                    .operation_left(&member.address, member.group.service_timeout)
+                    .is_zero(),
+            })
+        }))
+    }
+
     /// The other nodes have room for its tasks, and the group would not grow again for one that
     /// waits. In a group with a hook, the hook answers that.
     pub(super) fn node_is_unneeded(&self, disruption: &Disruption<'_, 's>) -> StepResult {

@@ -166,12 +166,61 @@ pub(super) fn wait_for_services(
     Err(stop_disruptions(plan, address, shortage).into())
 }
 
-/// Stops all voluntary disruptions, because the one of `address` has harmed a service.
+/// Returns the condition of an update whose time is over, if the service only lacks room. A stop
+/// would outlast the load that has taken the room.
+fn wait_for_room(
+    plan: &mut PlanBuilder<'_>,
+    address: &Address,
+    shortage: &ServiceShortage,
+) -> Option<Condition> {
+    let (facts, name) = (plan.facts, &shortage.service);
+    let update = facts
+        .state
+        .intent(address)
+        .filter(|open| open.is_update())?;
+    let health = facts
+        .services()
+        .ok()?
+        .iter()
+        .find(|health| health.service.name == *name)?;
+    let excused = plan.next_state.guard.excused(name).unwrap_or(0);
+    if failure_on_new_nodes(health, facts.updated_nodes()).is_some() {
+        return None;
+    }
+    let waiting = |left| Condition::WaitingForTasks {
+        shortage: shortage.clone(),
+        left,
+    };
+    if !health.lacks_only_room(excused) {
+        // Tasks that have just got their room have the whole time to start.
+        let timeout = facts.group_or_removed(address.group()).service_timeout;
+        let left = facts.timer(timeout, facts.elapsed(Timer::Placed, name)?);
+        return (!left.is_zero()).then(|| waiting(left));
+    }
+    // The next revision may bring the room, and must not wait for this update.
+    if facts.state.guard.may_end || update.revision != facts.state.revision {
+        let mut guard = plan.next_state.guard.clone();
+        guard.excuse(name, health.missing());
+        let is_excused = health.missing() > excused && plan.state_mut().set_guard(guard).is_ok();
+        return is_excused.then(|| waiting(Duration::ZERO));
+    }
+    Some(Condition::WaitingForRoom {
+        service: name.clone(),
+        tasks: health.unplaced,
+        is_overdue: true,
+    })
+}
+
+/// Stops all voluntary disruptions, because the one of `address` has harmed a service. An update
+/// that only lacks room waits instead.
 pub(super) fn stop_disruptions(
     plan: &mut PlanBuilder<'_>,
     address: &Address,
     shortage: ServiceShortage,
 ) -> Condition {
+    if let Some(condition) = wait_for_room(plan, address, &shortage) {
+        return condition;
+    }
     let harm = ServiceHarm {
         address: address.clone(),
         shortage,

@@ -195,6 +195,9 @@ fn grow<'s>(
             tasks.extend(load.moving_from(node).map(|task| (task, false)));
         }
     }
+    if !capacity.stranded().is_empty() {
+        tasks.extend(capacity.replaced_tasks().map(|task| (task, false)));
+    }
     if tasks.is_empty() {
         return false;
     }

@@ -50,6 +50,8 @@ pub(crate) enum Timer {
     Placeable,
     /// A service or job has a task without a node. The level is the number of nodes that accept tasks.
     Unplaced,
+    /// A service has had a task without room. Level 1 once all its tasks have a node.
+    Placed,
     /// A member or slot has no ready node, in a cluster whose tasks decide the count of a group.
     Unready,
 }

@@ -127,6 +127,15 @@ impl<'a> ServiceHealth<'a> {
         self.missing().saturating_sub(self.coming)
     }
 
+    /// True if nodes fit it, and each task that it lacks beyond the `excused` ones waits for room
+    /// on them or has just got that.
+    pub(crate) fn lacks_only_room(&self, excused: u32) -> bool {
+        self.service.needs_room()
+            && self.unplaced > 0
+            && !self.destinations.is_empty()
+            && self.broken().saturating_sub(self.unplaced) <= excused
+    }
+
     /// Number of tasks that it may lose at a time. At least one.
     #[must_use]
     pub fn budget(&self) -> u32 {
