@@ -1,5 +1,6 @@
 //! Tests of the simulator, in one program.
 
+mod autoscaling;
 mod clusters;
 mod drawn;
 mod mutations;

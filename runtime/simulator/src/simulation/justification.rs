@@ -1,7 +1,7 @@
 //! Faults that justify each command of the simulated operator (I30). Without this check, the
 //! operator would hide a repair that never starts, or a needless request to discard data.
 
-use kit_model::{Address, BlockedCondition, Condition, Role};
+use kit_model::{Address, BlockedCondition, Condition, Role, ServiceHarm};
 
 use super::Simulation;
 use crate::FaultKind;
@@ -29,9 +29,10 @@ impl Simulation {
             | Condition::DataKept { .. } => {
                 has(FaultKind::is_change) || has(FaultKind::breaks_machines)
             }
+            Condition::WaitingForRoom { service, .. } => self.is_out_of_room(service),
             // A user's service may need more time than its group allows, or more nodes than are left.
-            Condition::ServiceHarmed(_)
-                if !self.cluster.stack().is_empty()
+            Condition::ServiceHarmed(harm)
+                if self.cannot_move_in_time(harm)
                     || self.cluster.workers().len() < 2
                         && self.faults.iter().any(|fault| {
                             matches!(fault.kind, FaultKind::Deploy | FaultKind::DeployData)
@@ -58,6 +59,25 @@ impl Simulation {
                     || self.has_short_start_timeout()
             }
         }
+    }
+
+    /// True if the harmed service itself explains a stop: it does not work on the new image, or it
+    /// needs more than the group's `service_timeout`.
+    fn cannot_move_in_time(&self, harm: &ServiceHarm) -> bool {
+        let groups = self.cluster.spec().groups.values();
+        let timeout = groups.map(|group| group.service_timeout).min();
+        self.cluster.stack().iter().any(|service| {
+            let rounds = match service.parallelism {
+                tasks @ 1.. if service.listed.starts_first() => {
+                    harm.shortage.wanted.div_ceil(tasks)
+                }
+                _ => 1,
+            };
+            service.listed.name == harm.shortage.service
+                && (service.fails_on_new_machines
+                    || service.is_silent_on_new_machines
+                    || Some((service.stop_time + service.start_time) * rounds) >= timeout)
+        })
     }
 
     /// True if a service does not work on updated machines.

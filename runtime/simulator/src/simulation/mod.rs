@@ -500,7 +500,10 @@ impl Simulation {
             Task::StartFault(index) => self.start_fault(index),
             Task::EndFault(index) => self.end_fault(index),
             Task::EndReboot | Task::Continue => self.touch(),
-            Task::Operator => self.operate(),
+            Task::Operator => {
+                self.check_scaling();
+                self.operate();
+            }
             Task::ScheduleTasks => self.schedule_tasks(),
             Task::Execute {
                 sent,

@@ -483,6 +483,9 @@ impl Simulation {
                     })
                 }
                 _ if !is_over => None,
+                Condition::WaitingForRoom {
+                    is_overdue: true, ..
+                } => allow(Permission::Outage),
                 Condition::PausedAfterFailures { failures: 0, .. }
                 | Condition::StateFull { .. }
                 | Condition::Paused { .. } => Some(resume(None)),

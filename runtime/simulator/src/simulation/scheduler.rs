@@ -6,6 +6,7 @@
 
 mod data;
 mod load;
+mod scaling;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -65,6 +66,7 @@ pub(super) struct Scheduler {
     node_size: Resources,
     /// Number of faults `--load` that last.
     loads: i32,
+    scaling: scaling::ScalingWatch,
 }
 
 #[derive(Debug, Clone)]
@@ -111,7 +113,7 @@ struct SimTask {
     is_dead: bool,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Slot {
     Replica(u32),
     Global(NodeId),
@@ -304,6 +306,7 @@ impl Simulation {
             .iter()
             .map(|service| service.list(&hosts))
             .collect();
+        self.check_scaling();
         let has_changed = *listed != *self.scheduler.listed;
         if has_changed {
             self.scheduler.listed = listed.into();

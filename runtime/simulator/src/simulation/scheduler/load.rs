@@ -1,17 +1,13 @@
-//! Reservations of the simulated tasks, changes of their number, and the end of autoscaling.
+//! Reservations of the simulated tasks, and changes of their number.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use kit_model::{Condition, NodeId, Resources, ServiceMode, TaskState};
+use kit_model::{NodeId, Resources, ServiceMode, TaskState};
 
 use super::{Scheduler, Simulation, Slot};
 
 /// Factor by which `--load` multiplies replicas.
 const LOAD_FACTOR: u32 = 3;
-
-/// Time in which the leader has reacted to a change of the tasks.
-const REACTION_TIME: Duration = Duration::from_secs(45);
 
 impl Scheduler {
     /// Returns what the tasks leave on each node. One that stops still has its reservation.
@@ -65,45 +61,5 @@ impl Simulation {
         if !self.scheduler.is_empty() {
             self.advance_tasks();
         }
-    }
-
-    /// Describes what autoscaling has yet to do: each task gets a node or a reason in the status, and
-    /// each unneeded node goes (I21).
-    pub(in crate::simulation) fn unfinished_scaling(&self) -> Option<String> {
-        let groups = self.wanted.groups.values();
-        let groups = Vec::from_iter(groups.filter(|group| group.autoscale.is_some()));
-        if groups.is_empty() || (self.ready_at.is_none() && self.scheduler.is_empty()) {
-            return None;
-        }
-        let changed_at = (self.cloud.elected_at() + self.policy.after_election)
-            .max(self.scheduler.changed_at)
-            .max(self.history.committed_at);
-        if self.at < changed_at + REACTION_TIME {
-            return Some("the tasks or the machines still change".to_owned());
-        }
-        let reason_of = |address| {
-            let mut conditions = self.blocked().iter();
-            let own = conditions.find(|blocked| blocked.address.as_ref() == Some(&address));
-            own.map(|blocked| &blocked.reason)
-        };
-        for service in &self.scheduler.services {
-            let is_named = matches!(
-                reason_of(service.listed.address()),
-                Some(Condition::NoRoom { .. })
-            );
-            if service.tasks_in(TaskState::Unplaced).next().is_some() && !is_named {
-                let name = &service.listed.name;
-                return Some(format!("a task of service {name} waits without a reason"));
-            }
-        }
-        let scaling = &self.history.state.as_ref()?.scaling;
-        let mut names = groups.iter().map(|group| &group.name);
-        let shrinking = names.find(|name| {
-            scaling
-                .get(*name)
-                .is_some_and(|own| own.cooldown_from.is_some())
-                && reason_of(name.as_str().into()).is_none()
-        })?;
-        Some(format!("{shrinking} has an unneeded node"))
     }
 }
