@@ -38,7 +38,7 @@ struct Mutation {
     invariants: Vec<&'static str>,
     /// Cluster and faults that show the mistake, if random schedules rarely do.
     schedule: Option<&'static str>,
-    /// Arguments of `cargo test` for a test of the planner that must fail instead.
+    /// Arguments of `cargo test` for a test that must fail instead.
     test: Option<&'static str>,
     edits: Vec<Edit>,
 }
@@ -231,6 +231,7 @@ fn is_caught(mutation: &Mutation, copy: &Path) -> bool {
         })
         .collect();
     let (package, test) = match mutation.test {
+        Some(test) if test.starts_with("--test simulator") => ("kit-simulator", test),
         Some(test) => ("kit-planner", test),
         None => (
             "kit-simulator",
