@@ -172,7 +172,6 @@ pub fn forecast(
             [&before, &after],
             spec,
             &leaving,
-            drain.is_some(),
             waits,
         ));
     }

@@ -37,7 +37,6 @@ impl ServiceForecast {
         [before, after]: [&SwarmView; 2],
         spec: &Spec,
         leaving: &BTreeSet<&NodeId>,
-        is_drain: bool,
         waits: impl Fn(&str) -> bool,
     ) -> Self {
         let leaving = Vec::from_iter(after.nodes.iter().filter(|node| leaving.contains(&node.id)));
@@ -59,7 +58,8 @@ impl ServiceForecast {
             let stays = |node: &Node| !spec.removes(node);
             let has_node = new_nodes > 0 || later.destinations().any(stays);
             let places = has_node.then(|| later.places(stays, new_nodes));
-            let of_settings = effect_of_eviction(health, &evicted, places, is_drain, waits);
+            let staying = later.destinations().filter(|node| stays(node)).count();
+            let of_settings = effect_of_eviction(health, &evicted, places, staying, waits);
             let of_machines = effect_on(later, &leaving, new_nodes, spec, waits);
             match of_machines
                 .into_iter()
@@ -113,17 +113,24 @@ fn effect_of_move(health: &ServiceHealth<'_>, lost: u32, place: &str) -> Option<
     Some((format!("({}{place}) {what}", size_of(health)), false))
 }
 
-/// [`effect_on`] for the nodes that stop its tasks all at once, because of their new settings.
-/// The other nodes hold `places` of its tasks. `None` if no node accepts it.
+/// [`effect_on`] for the nodes that stop its tasks because of their new settings. `staying` other
+/// nodes fit it now. With new ones, they hold `places` of its tasks: `None` if no node accepts it.
 fn effect_of_eviction(
     health: &ServiceHealth<'_>,
     evicted: &[&Node],
     places: Option<u32>,
-    is_drain: bool,
+    staying: usize,
     waits: bool,
 ) -> Option<(String, bool)> {
     let (first, size) = (evicted.first()?, size_of(health));
     let lost: u32 = evicted.iter().map(|node| health.tasks_on(&node.id)).sum();
+    let fullest = evicted.iter().map(|node| health.tasks_on(&node.id)).max()?;
+    // The tasks of the first node may move to one that is evicted later.
+    let crowded = health.most_per_node(saturating_count(staying + 1));
+    let at_a_time = fullest.max(crowded).min(lost);
+    let is_drain = evicted
+        .iter()
+        .all(|node| node.availability == Availability::Drain && health.service.fits(node));
     let is_global = health.service.mode == ServiceMode::Global;
     let address = first.address.as_ref()?;
     let is_unmet = |text: &&String| {
@@ -149,7 +156,7 @@ fn effect_of_eviction(
             format!("({size}) has room for only {places}: {cause}")
         }
         None if is_drain && health.service.starts_first() => return None,
-        None => return effect_of_move(health, lost, ""),
+        None => return effect_of_move(health, at_a_time, ""),
     };
     Some((harm, true))
 }
