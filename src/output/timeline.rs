@@ -209,6 +209,15 @@ impl<'a> Page<'a> {
                     )?;
                 }
             }
+            if outage.requests > 0 {
+                writeln!(
+                    out,
+                    "  Requests: {} of {} failed, at {} a second.",
+                    outage.failed_requests,
+                    outage.requests,
+                    kit_simulator::REQUESTS_PER_SECOND
+                )?;
+            }
             if outage.unplaced_under_load > 0 {
                 let tasks = counted(outage.unplaced_under_load as usize, "task");
                 writeln!(out, "  At the end of the load, {tasks} had no node.")?;

@@ -272,14 +272,16 @@ fn convert(
         ));
     }
     service.ports.iter().try_for_each(check_port)?;
-    let host_ports = host_ports(&service.ports);
+    let ports = published_ports(&service.ports);
+    let on_host = ports.iter().filter(|(_, is_on_host)| **is_on_host);
+    let host_ports = Vec::from_iter(on_host.map(|(port, _)| port.clone()));
     let mounts = mounts::mounts_of(&service.volumes, prefix, volumes)?;
-    let published = |text: &String| {
+    let published = |(text, is_on_host): (&String, &bool)| {
         let (number, protocol) = text.split_once('/')?;
         Some(PublishedPort {
-            number: number.parse().ok()?,
+            number: number.parse().ok().filter(|number| *number > 0)?,
             protocol: protocol.to_owned(),
-            is_ingress: false,
+            is_ingress: !is_on_host,
         })
     };
     let mut converted = StackService::new(SwarmService {
@@ -289,7 +291,7 @@ fn convert(
         } else {
             Some(1)
         },
-        ports: host_ports.iter().filter_map(published).collect(),
+        ports: ports.iter().filter_map(published).collect(),
         reserved: reservations(&deploy.resources["reservations"])?,
         data: LocalData::from_mounts(&mounts, labelled.data_label.as_deref()),
         hazard: deploy.restart_policy.drain_hazard()?,
@@ -338,9 +340,9 @@ fn check_port(port: &Value) -> Result<(), ServiceError> {
     Ok(())
 }
 
-/// Returns the ports that a task publishes on its node. A later entry for a port replaces an
-/// earlier one. The short syntax always uses the routing mesh.
-fn host_ports(ports: &[Value]) -> Vec<String> {
+/// Returns the published ports, and whether a task has each on its own node. A later entry for a
+/// port replaces an earlier one. The short syntax always uses the routing mesh.
+fn published_ports(ports: &[Value]) -> BTreeMap<String, bool> {
     let published = |port: &Value| {
         let (number, protocol) = match port.as_str() {
             Some(short) => (short.rsplit(':').nth(1)?, short.split('/').nth(1)),
@@ -352,9 +354,7 @@ fn host_ports(ports: &[Value]) -> Vec<String> {
             is_fixed_on_host,
         ))
     };
-    let mut ports: BTreeMap<String, bool> = ports.iter().filter_map(published).collect();
-    ports.retain(|_, is_fixed_on_host| *is_fixed_on_host);
-    ports.into_keys().collect()
+    ports.iter().filter_map(published).collect()
 }
 
 impl Deploy {

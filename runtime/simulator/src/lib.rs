@@ -39,4 +39,4 @@ pub use fault::{
 pub use invariants::{INVARIANTS, Invariant, InvariantViolation};
 pub use run::{Line, Recovery, Run, Simulator, TimelineActor, Totals};
 pub use search::SearchNode;
-pub use stack::{DataOutcome, ServiceOutage, StackService};
+pub use stack::{DataOutcome, REQUESTS_PER_SECOND, ServiceOutage, StackService};

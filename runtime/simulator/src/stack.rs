@@ -7,6 +7,9 @@ use kit_model::{
     serde_millis,
 };
 
+/// Rate at which the simulated client sends requests to each service.
+pub const REQUESTS_PER_SECOND: u64 = 10;
+
 /// Service that runs in the simulated Swarm.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StackService {
@@ -131,6 +134,10 @@ pub struct ServiceOutage {
     /// Longest time without any healthy task.
     #[serde(rename = "longest_ms", with = "serde_millis")]
     pub longest: Duration,
+    /// Number of requests that the client has sent, at [`REQUESTS_PER_SECOND`].
+    pub requests: u64,
+    /// Number of those that found no task, or a node that did not answer.
+    pub failed_requests: u64,
     /// Smallest number of healthy tasks.
     pub fewest_tasks: u32,
     /// Number of healthy tasks at the start.

@@ -44,6 +44,11 @@ impl Simulation {
                 },
             );
         }
+        let is_void = matches!(fault.kind, FaultKind::Deploy | FaultKind::DeployData)
+            && !self.scheduler.is_empty();
+        if !is_void {
+            self.damage.note_kind(fault.kind, self.at + fault.duration);
+        }
         if fault.kind.blinds_controllers() {
             self.watch.note_disturbance(self.at + fault.duration);
         }
@@ -68,6 +73,7 @@ impl Simulation {
         let before = self.identity(&target);
         self.tracker.note_fault(index, &target, self.at, before);
         if self.keeps_majority(fault.kind, &target) {
+            self.damage.note_hit(&fault, &target, self.at);
             self.start_member_fault(&fault, &target);
         } else {
             return self.log(
@@ -154,6 +160,7 @@ impl Simulation {
                     .extend(specs.flat_map(|spec| workers_of(spec)));
                 for worker in self.failed_workers.clone() {
                     self.inject(&CloudFault::Kill(worker.clone()));
+                    self.damage.note_hit(fault, &worker, self.at);
                     self.without_docker.insert(worker);
                 }
             }
@@ -487,6 +494,7 @@ impl Simulation {
             return;
         };
         controller.frozen_until = controller.frozen_until.max(self.at + duration);
+        self.touch_traffic();
         self.watch.note_disturbance(self.at + duration);
         if !when.is_empty() {
             self.log(

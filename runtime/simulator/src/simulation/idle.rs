@@ -36,6 +36,11 @@ pub(super) struct Polling {
 }
 
 impl Polling {
+    /// True unless its last observation was that of a standby.
+    pub(super) const fn lists_machines(&self) -> bool {
+        self.raft.is_none()
+    }
+
     /// Returns the time of the last skipped observation. It would have confirmed the last plan.
     pub(super) fn confirmed_at(&self, at: Timestamp) -> Timestamp {
         self.skipped_every

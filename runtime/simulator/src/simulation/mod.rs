@@ -1,6 +1,7 @@
 //! State of one run: virtual time, the controllers, an operator, faults, and the simulated cloud.
 
 mod controller;
+mod damage;
 mod false_reports;
 mod faults;
 mod hosts;
@@ -12,6 +13,7 @@ mod requests;
 mod scheduler;
 mod status;
 mod tracker;
+mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -72,6 +74,8 @@ enum Task {
     Operator,
     /// Docker starts and stops the tasks of services.
     ScheduleTasks,
+    /// Nodes follow the orders for their ports, and load balancers check their targets.
+    Traffic,
     /// Ends the minimum duration of a run.
     Continue,
 }
@@ -147,6 +151,8 @@ pub(crate) struct Simulation {
     history: History,
     tracker: Tracker,
     watch: StatusWatch,
+    damage: damage::Damage,
+    traffic: traffic::Traffic,
     scheduler: Scheduler,
     /// None in a cloud.
     hosts: Option<Hosts>,
@@ -211,6 +217,8 @@ impl Simulation {
             history,
             tracker: Tracker::default(),
             watch: StatusWatch::default(),
+            damage: damage::Damage::default(),
+            traffic: traffic::Traffic::default(),
             scheduler: Scheduler::default(),
             violation: None,
             timeline: None,
@@ -306,6 +314,7 @@ impl Simulation {
         self.deploy_stack();
         if self.violation.is_none() {
             self.ready_at = Some(self.at);
+            self.count_requests();
             self.log(TimelineActor::Swarm, "ready", None, "the cluster is ready");
         }
     }
@@ -504,6 +513,7 @@ impl Simulation {
                 self.check_scaling();
                 self.operate();
             }
+            Task::Traffic => self.advance_traffic(),
             Task::ScheduleTasks => self.schedule_tasks(),
             Task::Execute {
                 sent,
@@ -580,6 +590,7 @@ impl Simulation {
         for effect in effects {
             self.perform(member, effect);
         }
+        self.publish_orders(member);
     }
 
     /// State for the invariants after an event.

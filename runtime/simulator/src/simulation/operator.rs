@@ -287,6 +287,12 @@ impl Simulation {
             }
             return;
         };
+        if matches!(
+            change,
+            Change::Commit(_) | Change::Rollback | Change::Reboot | Change::Order(..)
+        ) {
+            self.read_forecast(&next);
+        }
         // A commit without an answer may still take effect.
         if let Change::Order(member, Some(_))
         | Change::Resume(ResumeOptions {

@@ -84,6 +84,11 @@ impl Simulation {
                     view: &view,
                 });
                 self.note_disruption(member, "stopped");
+                let machine = self.cloud.newest_machine(member);
+                self.check_withdrawn(
+                    machine.and_then(|it| self.cloud.node_of_machine(it)),
+                    "stops",
+                );
                 let result = self.cloud.inject(&CloudFault::FailDocker(member.clone()));
                 let event = Event::EngineStopped(id, result.map_err(EffectError::new));
                 self.reply(member, ENGINE_LATENCY, event);
@@ -235,10 +240,11 @@ impl Simulation {
         if self.has_partial_listings && self.random.percent(PARTIAL_PERCENT) {
             let _always_possible = self.cloud.inject(&CloudFault::PartialListings(1));
         }
-        let inventory = self
+        let mut inventory = self
             .cloud
             .list(from, &self.uid, &ips, started)
             .map_err(|error| error.to_string())?;
+        self.list_targets(&mut inventory);
         Ok(Arc::new(self.list_hosts(from, inventory)))
     }
 
@@ -536,8 +542,10 @@ impl Simulation {
             Actor::Controller { member, .. } => Sender::Member(member.clone()),
             Actor::Operator(_) => Sender::Operator,
         };
+        self.check_connections(&sent);
         let on_host = self
             .execute_on_host(&from, &sent.call)
+            .or_else(|| self.change_targets(&sent.call))
             .or_else(|| self.change_service(&from, &sent.call.action))
             .or_else(|| {
                 self.cloud

@@ -6,6 +6,7 @@
 
 mod data;
 mod load;
+mod ports;
 mod scaling;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,6 +97,10 @@ struct RunningService {
     /// `None` until the cluster is ready.
     outage: Option<ServiceOutage>,
     down_since: Option<Timestamp>,
+    /// Node of each task that answered at the last tick.
+    serves_on: Vec<NodeId>,
+    /// Nodes on which a task has ever answered.
+    served_on: BTreeSet<NodeId>,
     /// Slots that get no further task, because the service has no restarts.
     started: Vec<Slot>,
     /// Recent failures of tasks: their node and time.
@@ -153,6 +158,10 @@ impl Scheduler {
     pub(super) const fn note_late_drain(&mut self, at: Timestamp) {
         self.late_drain_at = Some(at);
         self.disturbed_at = Some(at);
+    }
+
+    pub(super) fn had_late_drain_since(&self, since: Timestamp) -> bool {
+        self.late_drain_at.is_some_and(|at| at >= since)
     }
 
     /// Adds the tasks to a list of nodes, if the observer has asked for them.
@@ -255,6 +264,7 @@ impl Simulation {
     pub(super) fn deploy(&mut self, stack: &[StackService]) {
         if self.scheduler.is_empty() {
             self.scheduler = Scheduler::new(stack, self.cluster.node_size());
+            self.touch_traffic();
             self.schedule_tasks();
         }
     }
@@ -300,6 +310,7 @@ impl Simulation {
             .services
             .iter_mut()
             .for_each(|service| service.measure(&hosts, at));
+        self.track_serving_tasks(&hosts);
         let listed: Vec<SwarmService> = self
             .scheduler
             .services
@@ -381,41 +392,6 @@ impl Simulation {
         }
         self.advance_tasks();
         Some(Outcome::Done)
-    }
-
-    /// Adds the reports of all nodes, if the planner needs more than those of the managers.
-    pub(super) fn add_traffic(&self, swarm: &mut SwarmView) {
-        let services = &self.scheduler.services;
-        let published = || {
-            services.iter().flat_map(|service| {
-                let ports = service.listed.ports.iter().filter(|port| port.is_ingress);
-                ports.map(move |port| (port.number, service))
-            })
-        };
-        let mut groups = self
-            .history
-            .spec()
-            .into_iter()
-            .flat_map(|it| it.groups.values());
-        if published().next().is_none() && groups.all(|group| group.readiness.is_none()) {
-            return;
-        }
-        for (node, mut report) in swarm
-            .nodes
-            .iter()
-            .filter_map(|it| self.cloud.traffic_of(it))
-        {
-            for (port, service) in published() {
-                let is_broken = service.settings.is_silent_on_new_machines
-                    && self
-                        .cloud
-                        .node(&node)
-                        .is_some_and(|it| is_new_machine(&self.cloud, &self.cluster, &it));
-                let runs = service.tasks_in(TaskState::Running).next().is_some();
-                report.ports.insert(port, runs && !is_broken);
-            }
-            swarm.traffic.insert(node, report);
-        }
     }
 
     fn hosts_of_tasks(&mut self) -> HostsById {

@@ -143,6 +143,8 @@ impl Simulation {
         self.track_leader();
         self.track_workers();
         self.track_recoveries();
+        self.track_damage();
+        self.touch_traffic();
         self.check_invariants(history::Event::Changed(&voters));
     }
 
@@ -612,6 +614,15 @@ impl Simulation {
                 .map_or("the Swarm has no leader", |_| "the operator is busy");
             return Some(why.to_owned());
         }
+        self.unfinished_change().or_else(|| self.missing_traffic())
+    }
+
+    /// True if no change and no repair is under way.
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.requests_in_flight == 0 && self.unfinished_change().is_none()
+    }
+
+    fn unfinished_change(&self) -> Option<String> {
         let wanted = &self.wanted;
         let Some(state) = self.history.state.as_deref() else {
             return Some("no cluster state exists".to_owned());
@@ -706,7 +717,9 @@ impl Simulation {
     }
 
     /// Returns the result of the run.
-    pub(crate) fn into_run(self, seed: u64, faults: &[Fault]) -> Run {
+    pub(crate) fn into_run(mut self, seed: u64, faults: &[Fault]) -> Run {
+        let mut outages = std::mem::take(&mut self.scheduler).into_outages();
+        self.add_requests(&mut outages);
         let unhealthy = self
             .tracker
             .faulted
@@ -753,7 +766,7 @@ impl Simulation {
             lines: self.timeline.unwrap_or_default(),
             moments: self.moments,
             totals,
-            outages: self.scheduler.into_outages(),
+            outages,
         }
     }
 }

@@ -50,7 +50,11 @@ impl SimCloud {
         }
     }
 
-    pub(super) fn check_rate_limit(&self) -> Result<(), CallError> {
+    /// Checks that the cloud accepts requests now.
+    ///
+    /// # Errors
+    /// During a throttling.
+    pub fn check_rate_limit(&self) -> Result<(), CallError> {
         if self.now < self.faults.throttled_until {
             return Err(refusal(
                 ErrorClass::Throttled,

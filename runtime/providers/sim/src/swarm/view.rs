@@ -48,6 +48,7 @@ impl SimCloud {
     }
 
     /// Returns the report of a node that reaches the leader. It has followed each order at once.
+    /// `kit-simulator` replaces the fields about ports by the state of its own nodes.
     #[must_use]
     pub fn traffic_of(&self, node: &Node) -> Option<(NodeId, TrafficReport)> {
         let entry = self.swarm.entries.get(&node_key(&node.id)?)?;

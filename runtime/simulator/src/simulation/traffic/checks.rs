@@ -1,0 +1,297 @@
+//! The checks of I33. They read the world, the operator's file, and the forecasts that the operator
+//! has seen. They never read what the planner intends.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use kit_model::{Action, Address, Availability, ClusterState, GroupSpec, NodeId, Now, Timestamp};
+use kit_planner::{Specs, forecast, identify_nodes};
+use kit_sim::{Sender, SimNode};
+
+use crate::fault::FaultKind;
+use crate::history::{Actor, SentCall};
+use crate::simulation::Simulation;
+
+/// Time for which Kit may act on what it saw before a failure or a recovery: an observation, a slow
+/// write, and a lease.
+const MAX_UNNOTICED: Duration = Duration::from_secs(30);
+
+/// Time for which a floating IP may have no node although one could take it. A node without an order
+/// waits for a minute, and the Swarm needs as long to know its nodes after an election.
+const MAX_VACANT: Duration = Duration::from_secs(90);
+
+/// Time after which Kit stops waiting for a load balancer whose provider does not answer.
+const DEREGISTER_TIMEOUT: Duration = Duration::from_mins(3);
+
+/// Faults during which neither a command nor the leader gets a true listing.
+const BLINDING: [FaultKind; 4] = [
+    FaultKind::Throttle,
+    FaultKind::Lag,
+    FaultKind::PartialListing,
+    FaultKind::UnknownState,
+];
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct TrafficWatch {
+    /// Time of the last command that found no change under way.
+    changing_since: Timestamp,
+    /// Services that the forecasts have named since then.
+    named: BTreeSet<String>,
+    /// True if a fault has falsified the listing for one of those forecasts.
+    was_blind: bool,
+    /// Floating IPs without a node, by each node that could take them, with the start of that.
+    vacant_since: BTreeMap<NodeId, Timestamp>,
+    /// Last time at which each member could hold its floating IP.
+    could_hold_at: BTreeMap<Address, Timestamp>,
+}
+
+impl Simulation {
+    /// Records the forecast that the operator sees before the commit of `next`.
+    pub(in crate::simulation) fn read_forecast(&mut self, next: &ClusterState) {
+        if self.scheduler.is_empty() {
+            return;
+        }
+        if self.is_at_rest() {
+            let watch = &mut self.traffic.watch;
+            (watch.changing_since, watch.was_blind) = (self.at, false);
+            watch.named.clear();
+        }
+        self.traffic.watch.was_blind |= self.damage.had(&BLINDING, self.at);
+        // A listing draws random numbers, and a check must not change the run.
+        let Ok(inventory) =
+            self.cloud
+                .clone()
+                .list(&Sender::Operator, &self.uid, &[], Now::default())
+        else {
+            return;
+        };
+        let inventory = self.list_hosts(&Sender::Operator, inventory);
+        let mut swarm = self.cloud.true_nodes();
+        self.scheduler.add_tasks(&mut swarm, true);
+        let specs: Specs = self.history.specs.values().cloned().collect();
+        let seen = forecast(
+            &specs,
+            &inventory,
+            &identify_nodes(&swarm, &inventory),
+            next,
+            None,
+        );
+        if let Some(services) = seen.services {
+            self.add_line(
+                crate::TimelineActor::Operator,
+                "forecast",
+                kit_model::Level::Debug,
+                None,
+                &services,
+            );
+            self.traffic
+                .watch
+                .named
+                .extend(services.affected.into_iter().map(|it| it.name));
+        }
+    }
+
+    /// Checks a service that has lost its last tasks, which ran on the members `last`.
+    pub(in crate::simulation) fn check_outage(&mut self, service: &str, last: &[&Address]) {
+        let watch = &self.traffic.watch;
+        let since = watch.changing_since - MAX_UNNOTICED;
+        // A forecast assumes that no node fails, and that the services stay as they are.
+        let is_overtaken = self
+            .damage
+            .hit_since(since)
+            .any(|member| self.may_host(member, service))
+            || self.damage.had(
+                &[
+                    FaultKind::Load,
+                    FaultKind::Deploy,
+                    FaultKind::DeployData,
+                    FaultKind::SlowStart,
+                ],
+                watch.changing_since,
+            )
+            || self.scheduler.had_late_drain_since(since)
+            || self.has_harmful_image();
+        // A range allows scale-downs, and no command precedes them.
+        let is_scaled_down = |member: &&Address| {
+            !self.wanted.contains(member)
+                && self
+                    .wanted
+                    .group_of(member)
+                    .is_some_and(|it| it.autoscale.is_some())
+        };
+        if watch.named.contains(service)
+            || watch.was_blind
+            || is_overtaken
+            || last.iter().all(is_scaled_down)
+        {
+            return;
+        }
+        let what = format!(
+            "no forecast has named service {service}, but it loses its last task on {}",
+            last[0]
+        );
+        self.report_violation("I33", what);
+    }
+
+    /// Checks a request of a controller just before it takes effect.
+    pub(in crate::simulation) fn check_connections(&mut self, sent: &SentCall) {
+        // Only a fault delays a request beyond its lease. The operator's own ones end an outage,
+        // or follow `--allow-outage`.
+        if self.at >= sent.at + self.policy.lease_duration || matches!(sent.by, Actor::Operator(_))
+        {
+            return;
+        }
+        let (node, verb) = match &sent.call.action {
+            Action::TerminateMachine { machine } | Action::RebootMachine { machine } => {
+                (self.cloud.node_on(machine), "stops")
+            }
+            Action::SetAvailability {
+                node,
+                availability: Availability::Drain,
+                ..
+            } => {
+                // A node that the file drains goes on forwarding connections.
+                let is_by_file = |node: &SimNode| {
+                    let mut groups = self
+                        .history
+                        .specs
+                        .values()
+                        .filter_map(|it| it.group_of(&node.address));
+                    groups.any(|it| it.availability_of(&node.address) == Availability::Drain)
+                };
+                (
+                    self.cloud.node(node).filter(|node| !is_by_file(node)),
+                    "drains",
+                )
+            }
+            _ => return,
+        };
+        self.check_withdrawn(node, verb);
+    }
+
+    /// Checks that no load balancer that Kit can tell sends connections to a node.
+    pub(in crate::simulation) fn check_withdrawn(&mut self, node: Option<SimNode>, verb: &str) {
+        let Some(node) = node.filter(|node| node.healthy) else {
+            return;
+        };
+        let (at, address) = (self.at, &node.address);
+        let agent = self.traffic.agents.get(&node.id);
+        let Some(agent) = agent.filter(|it| it.node.machine == node.machine) else {
+            return;
+        };
+        // A repair does not wait, also if the node has returned since Kit decided it.
+        if self.damage.was_hit(address, at - MAX_UNNOTICED) {
+            return;
+        }
+        let balancer = node
+            .machine
+            .as_ref()
+            .and_then(|id| self.traffic.balancers.user_of(id));
+        let why = match (agent.readiness, agent.in_rotation_until, balancer) {
+            (Some(_), None, _) => "its readiness port is open".to_owned(),
+            (Some(readiness), Some(until), _) if at < until => format!(
+                "its readiness port has been closed for only {} ms of {} s",
+                readiness.delay.saturating_sub(until - at).as_millis(),
+                readiness.delay.as_secs()
+            ),
+            (_, _, Some(balancer))
+                if !self
+                    .damage
+                    .had(&[FaultKind::Throttle], at - DEREGISTER_TIMEOUT) =>
+            {
+                format!("{balancer} has connections to it")
+            }
+            _ => return,
+        };
+        self.report_violation("I33", format!("Kit {verb} {address} while {why}"));
+    }
+
+    fn groups_with(&self, ip: IpAddr) -> impl Iterator<Item = &GroupSpec> {
+        let groups = self
+            .history
+            .spec()
+            .into_iter()
+            .flat_map(|it| it.groups.values());
+        groups.filter(move |group| group.floating_ip() == Some(ip))
+    }
+
+    /// Checks that `node` has not given up a floating IP on Kit's order without a successor.
+    pub(super) fn check_hand_over(&mut self, ip: IpAddr, node: &NodeId) {
+        let (traffic, since) = (&self.traffic, self.at - MAX_UNNOTICED);
+        let Some(agent) = traffic
+            .agents
+            .get(node)
+            .filter(|it| it.is_reachable && it.withdrawn_at().is_some())
+        else {
+            return;
+        };
+        let address = &agent.node.address;
+        if traffic.holders.contains_key(&ip) || self.damage.was_hit(address, since) {
+            return;
+        }
+        let has_just_failed = |(member, at): (&Address, &Timestamp)| {
+            *at >= since && self.damage.was_hit(member, since)
+        };
+        // The only node of a group has nobody to wait for.
+        let other = self.cloud.sim_nodes().map(|it| it.address).find(|other| {
+            other != address
+                && self
+                    .groups_with(ip)
+                    .any(|it| it.addresses().any(|own| own == *other))
+        });
+        if let Some(other) =
+            other.filter(|_| !traffic.watch.could_hold_at.iter().any(has_just_failed))
+        {
+            let what =
+                format!("Kit takes the floating IP {ip} from {address} before {other} can have it");
+            self.report_violation("I33", what);
+        }
+    }
+
+    /// Checks that no floating IP stays without a node while one could take it. Returns the time of
+    /// the next check.
+    pub(super) fn check_vacant_ips(&mut self) -> Option<Timestamp> {
+        let at = self.at;
+        let before = std::mem::take(&mut self.traffic.watch.vacant_since);
+        // Without a leader that can plan, the nodes keep their last orders.
+        let has_orders = self.source_of_orders().is_some()
+            && self.history.leader.is_some()
+            && !self.damage.had(&BLINDING, at)
+            && !self.has_harmful_image();
+        let mut overdue = None;
+        for (id, agent) in &self.traffic.agents {
+            let (Some(ip), address) = (agent.floating_ip(), &agent.node.address) else {
+                continue;
+            };
+            let watch = &mut self.traffic.watch;
+            if agent.can_hold(ip) {
+                watch
+                    .could_hold_at
+                    .insert(address.clone(), Timestamp::from_millis(u64::MAX));
+            } else if let Some(last) = watch.could_hold_at.get_mut(address) {
+                *last = at.min(*last);
+            }
+            let could = has_orders
+                && !self.traffic.holders.contains_key(&ip)
+                && agent.is_reachable
+                && self.serves(address)
+                && !self.damage.was_hit(address, at);
+            if could {
+                let since = before.get(id).copied().unwrap_or(at);
+                self.traffic.watch.vacant_since.insert(id.clone(), since);
+                let delay = agent.readiness.map(|it| it.delay).unwrap_or_default();
+                if at >= since + MAX_VACANT + delay {
+                    overdue = Some(format!(
+                        "no node has had the floating IP {ip} for {} s, although {address} could",
+                        (at - since).as_secs()
+                    ));
+                }
+            }
+        }
+        if let Some(what) = overdue {
+            self.report_violation("I33", what);
+        }
+        (!self.traffic.watch.vacant_since.is_empty()).then(|| at + MAX_UNNOTICED)
+    }
+}
