@@ -395,3 +395,22 @@ fn promoted_worker_keeps_its_node_when_it_is_replaced() {
     let run = Simulator::new(cluster, Policy::default()).run(0, &faults, Duration::ZERO, false);
     assert_eq!(run.violation, None);
 }
+
+#[test]
+fn time_to_converge_counts_from_the_opening_of_a_window() {
+    let mut graph = SimulatedCluster::of_size(3, 0)
+        .expect("a cluster")
+        .graph()
+        .clone();
+    let window = serde_json::json!({"start": "01:00", "duration": "2h", "updates": true});
+    let window = serde_json::from_value(window).expect("a value");
+    graph.groups[0]
+        .role
+        .properties
+        .insert("maintenance".to_owned(), window);
+    let cluster = SimulatedCluster::new(graph.sealed()).expect("a cluster");
+    let update = Fault::parse(FaultKind::Update, "1s").expect("a fault");
+    let run = Simulator::new(cluster, Policy::default()).run(0, &[update], Duration::ZERO, false);
+    assert_eq!(run.violation, None);
+    assert!(run.converged_at - run.faults_over_at > Duration::from_hours(1));
+}

@@ -145,6 +145,8 @@ pub(crate) struct Simulation {
     faults: Vec<Fault>,
     faults_over_at: Timestamp,
     converged_at: Timestamp,
+    /// Opening of the last maintenance window that an update has waited for.
+    window_opens_at: Timestamp,
     /// Number of `faults` that have started. Several can have the same time.
     started_faults: usize,
     ready_at: Option<Timestamp>,
@@ -212,6 +214,7 @@ impl Simulation {
             faults: Vec::new(),
             faults_over_at: Timestamp::ZERO,
             converged_at: Timestamp::ZERO,
+            window_opens_at: Timestamp::ZERO,
             started_faults: 0,
             ready_at: None,
             history,
@@ -426,11 +429,8 @@ impl Simulation {
                 break;
             };
             // An update may wait for days, and each window may have time for one machine only.
-            if next > until
-                && windows <= nodes
-                && let Some(left) = self.time_to_window()
-            {
-                until = next + left + left / 50 + bound;
+            if next > until && windows <= nodes && self.window_opens_at + bound > until {
+                until = self.window_opens_at + bound;
                 windows += 1;
             }
             if next > until {

@@ -149,6 +149,10 @@ impl Simulation {
                 .blocked()
                 .iter()
                 .all(|blocked| blocked.reason.is_postponed());
+        if let Some(left) = self.time_to_window() {
+            // The leader's clock may be slow.
+            self.window_opens_at = self.at + left + left / 50;
+        }
         // The operator checks less often until a window opens.
         let pause = self
             .time_to_window()
