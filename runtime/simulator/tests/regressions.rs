@@ -414,3 +414,17 @@ fn time_to_converge_counts_from_the_opening_of_a_window() {
     assert_eq!(run.violation, None);
     assert!(run.converged_at - run.faults_over_at > Duration::from_hours(1));
 }
+
+#[test]
+fn timeline_says_that_a_command_has_no_effect() {
+    let cluster = SimulatedCluster::of_size(3, 1).expect("a cluster");
+    let faults = [
+        (FaultKind::PauseMember, "workers.1@1s"),
+        (FaultKind::Rollback, "2s"),
+    ];
+    let faults = faults.map(|(kind, text)| Fault::parse(kind, text).expect("a fault"));
+    let run = Simulator::new(cluster, Policy::default()).run(0, &faults, Duration::ZERO, true);
+    let says = |text| run.lines.iter().any(|line| line.what.contains(text));
+    assert!(says("only a named member can be paused") && !says("pauses the member"));
+    assert!(says("Kit refuses the command"));
+}

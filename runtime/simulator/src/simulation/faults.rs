@@ -120,6 +120,9 @@ impl Simulation {
             FaultKind::Kill | FaultKind::Stop if !exists => Some("it has no machine"),
             FaultKind::LoseVolume if group.members.is_empty() => Some("it has no volume"),
             FaultKind::Promote if group.role != Role::Worker => Some("it is no worker"),
+            FaultKind::PauseMember if target.slot().is_some() => {
+                Some("only a named member can be paused; --pause pauses the whole cluster")
+            }
             FaultKind::Demote if !may_vote => Some("it is no manager"),
             _ => None,
         }

@@ -331,6 +331,21 @@ impl Simulation {
         self.track_commits();
     }
 
+    /// Returns the result of a command, or shows in the timeline why Kit has refused it.
+    fn unless_refused<T>(&mut self, result: Result<T, kit_planner::ChangeRefused>) -> Option<T> {
+        if let Err(why) = &result {
+            let what = format_args!("Kit refuses the command: {why}");
+            self.add_line(
+                TimelineActor::Operator,
+                "refused",
+                kit_model::Level::Warn,
+                None,
+                what,
+            );
+        }
+        result.ok()
+    }
+
     /// Returns the changed cluster state, and a description.
     fn changed_state(
         &mut self,
@@ -351,7 +366,8 @@ impl Simulation {
                 self.history
                     .specs
                     .insert(new.revision.clone(), Arc::clone(&new));
-                let next = commit_revision(state, &state.revision, &committed, &new).ok()?;
+                let next =
+                    self.unless_refused(commit_revision(state, &state.revision, &committed, &new))?;
                 let what = match state.guard.stopped.is_some() && edition.image == 0 {
                     true => {
                         "goes back to the first image, because the update has stopped".to_owned()
@@ -361,9 +377,10 @@ impl Simulation {
                 Some((next, what))
             }
             Change::Rollback => {
-                let revision = rollback_target(state, None).ok()?;
+                let revision = self.unless_refused(rollback_target(state, None))?;
                 let new = self.history.specs.get(&revision).cloned()?;
-                let next = commit_revision(state, &state.revision, &committed, &new).ok()?;
+                let next =
+                    self.unless_refused(commit_revision(state, &state.revision, &committed, &new))?;
                 Some((next, "commits the previous revision".to_owned()))
             }
             Change::Pause if state.paused.is_none() => Some((
@@ -373,7 +390,7 @@ impl Simulation {
             Change::Pause => None,
             Change::PauseMember(member) => {
                 let next = kit_planner::pause_member(state, &committed, member, "maintenance");
-                Some((next.ok()?, format!("pauses {member}")))
+                Some((self.unless_refused(next)?, format!("pauses {member}")))
             }
             Change::Reboot => {
                 let work = Some(kit_model::Maintenance {
@@ -396,8 +413,8 @@ impl Simulation {
                         .clone()
                         .map(kit_model::VolumeSource::Snapshot)
                         .as_ref(),
-                )
-                .ok()?;
+                );
+                let next = self.unless_refused(next)?;
                 let what = snapshot.as_ref().map_or("machine".to_owned(), |snapshot| {
                     format!("volume from {snapshot}")
                 });
