@@ -1,7 +1,7 @@
 //! Faults that justify each command of the simulated operator (I30). Without this check, the
 //! operator would hide a repair that never starts, or a needless request to discard data.
 
-use kit_model::{Address, BlockedCondition, Condition, Role, ServiceHarm};
+use kit_model::{Address, BlockedCondition, Condition, Role, ServiceHarm, Timestamp};
 
 use super::Simulation;
 use crate::FaultKind;
@@ -52,12 +52,19 @@ impl Simulation {
             {
                 true
             }
-            // A new machine cannot join during a pause.
-            _ => {
-                has(FaultKind::breaks_machines)
-                    || self.has_fault(FaultKind::Pause)
-                    || self.has_short_start_timeout()
+
+            Condition::UpdateStopped { because, .. } => self.may_have_failed(because),
+            Condition::PausedAfterFailures { .. } | Condition::MassFailure { .. } => blocked
+                .address
+                .iter()
+                .any(|address| self.may_have_failed(address)),
+            Condition::ServiceHarmed(harm) => {
+                let mut hit = self.damage.hit_since(Timestamp::ZERO);
+                hit.any(|member| self.may_host(member, &harm.shortage.service))
+                    || self.may_have_failed(&harm.address)
             }
+            Condition::StateFull { .. } => self.has_fault(FaultKind::FailWorkers),
+            _ => false,
         }
     }
 
@@ -78,6 +85,27 @@ impl Simulation {
                     || service.is_silent_on_new_machines
                     || Some((service.stop_time + service.start_time) * rounds) >= timeout)
         })
+    }
+
+    /// True if a fault explains why a machine of this member, slot or group did not become healthy.
+    fn may_have_failed(&self, address: &Address) -> bool {
+        let is_ensemble = self
+            .wanted
+            .group_of(address)
+            .is_some_and(|group| group.role == Role::Stateful);
+        let explains = |hit: &Address| {
+            hit == address
+                || hit.group() == address.as_str()
+                || (is_ensemble && hit.group() == address.group())
+                // No machine can join while the Swarm has no quorum.
+                || (self.history.no_answers.is_some() && self.cluster.managers().contains(hit))
+        };
+        // Nor can it during a pause.
+        self.damage.had(
+            &[FaultKind::Pause, FaultKind::SlowStart, FaultKind::RotateCa],
+            Timestamp::ZERO,
+        ) || self.damage.hit_since(Timestamp::ZERO).any(explains)
+            || self.has_short_start_timeout()
     }
 
     /// True if a service does not work on updated machines.
