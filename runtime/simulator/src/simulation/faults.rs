@@ -323,7 +323,6 @@ impl Simulation {
         if let Err(why) = self.cloud.inject(fault) {
             self.add_line(TimelineActor::Fault, "spared", Level::Debug, None, why);
         }
-        self.watch.note_disturbance(self.at);
         self.touch();
     }
 
@@ -436,6 +435,7 @@ impl Simulation {
                 if !self.cluster.managers().contains(&member) && self.is_ready(&member) {
                     self.history.creations.remove(&member);
                 }
+                self.note_event(Some(&member));
                 self.inject(&CloudFault::FailDocker(member));
             }
         }

@@ -343,10 +343,12 @@ impl Simulation {
         address: Option<&Address>,
         what: impl Display,
     ) {
-        // Faults, an operator's actions, and elections, after which the new leader starts its
-        // timers again.
-        if matches!(who, TimelineActor::Fault | TimelineActor::Operator) || kind == "leader" {
-            self.watch.note_disturbance(self.at);
+        match (&who, kind) {
+            // A new leader starts its timers again.
+            (_, "leader") => self.watch.note_disturbance(self.at),
+            (_, "missed" | "spared") => {}
+            (TimelineActor::Fault | TimelineActor::Operator, _) => self.note_event(address),
+            _ => {}
         }
         self.add_line(who, kind, Level::Info, address, what);
     }

@@ -69,7 +69,7 @@ impl Simulation {
                 cluster_state,
             } => self.start_write(member, id, Some(base), cluster_state),
             Effect::Mutate(call) => {
-                self.watch.note_step(&call.address);
+                self.note_step(&call.address);
                 if call.authority == Authority::Recovery {
                     // The other controllers see its effects only in their next listing.
                     self.watch.note_disturbance(self.at);
@@ -77,7 +77,7 @@ impl Simulation {
                 self.queue_call(member, call);
             }
             Effect::StopLocalEngine { id } => {
-                self.watch.note_step(member);
+                self.note_step(member);
                 let view = self.view_of(member);
                 self.check_invariants(history::Event::TransferringLeadership {
                     member,

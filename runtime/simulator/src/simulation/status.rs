@@ -24,9 +24,10 @@ const TOLERANCE: Duration = Duration::from_secs(30);
 pub(super) struct StatusWatch {
     /// The earliest open promise of each group, and of the quorum.
     promises: Vec<OpenPromise>,
-    /// Time until which faults or an operator may have changed the cluster, or what controllers see
-    /// of it.
+    /// Time until which a fault or an election may have kept controllers from seeing the cluster.
     disturbed_at: Timestamp,
+    /// Last event that may delay the repairs of each group, or with `None` those of all groups.
+    changed_at: BTreeMap<Option<String>, Timestamp>,
     /// Members and slots that were not ready or not up to date at each check since this time.
     unhealthy_since: BTreeMap<Address, Timestamp>,
     /// Time of the last of those checks.
@@ -54,16 +55,19 @@ impl StatusWatch {
         self.disturbed_at = self.disturbed_at.max(until);
     }
 
-    /// Records that a controller takes a step for `address`. That keeps the promise of its group,
-    /// and that of a recovery.
-    pub(super) fn note_step(&mut self, address: &Address) {
-        self.promises.retain(|open| {
-            open.promise
-                .group()
-                .is_some_and(|group| group != address.group())
-        });
-        // It may have been healthy since the last check.
-        self.unhealthy_since.remove(address);
+    /// Records an event that voids the promises for one group, or for all. Controllers still see
+    /// the cluster, so it is no excuse for a healthy status.
+    fn note_change(&mut self, group: Option<&str>, at: Timestamp) {
+        self.promises
+            .retain(|open| group.is_some() && open.promise.group() != group);
+        self.changed_at.insert(group.map(str::to_owned), at);
+    }
+
+    /// True if a plan of this time knew all events that concern `promise`.
+    fn is_binding(&self, promise: &Promise, planned_at: Timestamp) -> bool {
+        let keys = [None, promise.group().map(str::to_owned)];
+        let mut changes = keys.iter().filter_map(|key| self.changed_at.get(key));
+        self.was_quiet_since(planned_at) && changes.all(|at| *at + MAX_UNNOTICED <= planned_at)
     }
 
     /// True if controllers must have known about all faults and changes at this time, and none has
@@ -74,6 +78,31 @@ impl StatusWatch {
 }
 
 impl Simulation {
+    /// Records a fault or an action of the operator, on `member` or on the whole cluster.
+    pub(super) fn note_event(&mut self, member: Option<&Address>) {
+        let Some(member) = member else {
+            return self.watch.note_change(None, self.at);
+        };
+        if self.cluster.managers().contains(member) || self.history.promoted.contains(member) {
+            return self.watch.note_disturbance(self.at);
+        }
+        self.watch.unhealthy_since.remove(member);
+        self.watch.note_change(Some(member.group()), self.at);
+    }
+
+    /// Records that a controller takes a step for `address`. That keeps the promise for it, and that
+    /// of a recovery. Repairs take turns, so the repair of another member of the group does too.
+    pub(super) fn note_step(&mut self, address: &Address) {
+        let is_repair = !self.serves(address);
+        self.watch.promises.retain(|open| {
+            let promised = open.promise.address.as_ref();
+            promised
+                .is_some_and(|own| own != address && !(is_repair && own.group() == address.group()))
+        });
+        // It may have been healthy since the last check.
+        self.watch.unhealthy_since.remove(address);
+    }
+
     /// Returns the status of the controllers that `kitc status` reads.
     fn reports(&self) -> Vec<ControllerReport> {
         let leader = self.cloud.leader();
@@ -151,7 +180,7 @@ impl Simulation {
             if !is_open
                 && self
                     .watch
-                    .was_quiet_since(self.at - newest.confirmation_age)
+                    .is_binding(&promise, self.at - newest.confirmation_age)
             {
                 self.watch.promises.push(OpenPromise {
                     promise,
