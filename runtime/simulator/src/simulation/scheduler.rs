@@ -55,6 +55,8 @@ pub(super) struct Scheduler {
     disturbed_at: Option<Timestamp>,
     /// Arrival of the last drain that was late.
     late_drain_at: Option<Timestamp>,
+    /// Last start or end of a `--load`.
+    load_changed_at: Option<Timestamp>,
     /// Offer of each node, for as long as the node stays the same.
     offers: BTreeMap<NodeId, Offer>,
     /// [`kit_sim::SimCloud::changes`] at the last tick, and the time until which no task changes
@@ -97,6 +99,8 @@ struct RunningService {
     /// `None` until the cluster is ready.
     outage: Option<ServiceOutage>,
     down_since: Option<Timestamp>,
+    /// Last time at which a failure had taken one of its tasks without the knowledge of the Swarm.
+    disturbed_at: Option<Timestamp>,
     /// Node of each task that answered at the last tick.
     serves_on: Vec<NodeId>,
     /// Nodes on which a task has ever answered.
@@ -473,28 +477,23 @@ impl Simulation {
         // Kit decides by what the Swarm reports, and that lags behind a failure.
         let is_unnoticed =
             |host: &Host| host.listed.state == NodeState::Ready && !host.actual.healthy;
-        let has_tasks = |host: &Host| {
-            self.history
-                .tasks
-                .as_ref()
-                .is_some_and(|it| it.contains_key(&host.listed.id))
-        };
-        let is_removed_by_hand = self
-            .history
-            .tasks
-            .iter()
-            .flatten()
-            .any(|(node, _)| !hosts.contains_key(node));
-        if is_removed_by_hand
-            || hosts
-                .values()
-                .any(|host| is_unnoticed(host) && has_tasks(host) && !host.is_drained())
-        {
-            self.scheduler.disturbed_at = Some(at);
+        for service in &mut self.scheduler.services {
+            let is_hit = |task: &SimTask| {
+                task.node.is_some()
+                    && task.is_wanted()
+                    && task.host(hosts).is_none_or(|host| {
+                        task.is_dead || (is_unnoticed(host) && !host.is_drained())
+                    })
+            };
+            if service.tasks.iter().any(is_hit) {
+                service.disturbed_at = Some(at);
+                self.scheduler.disturbed_at = Some(at);
+            }
         }
-        let is_disturbed = self
+        let is_late = self.scheduler.had_late_drain_since(at - MAX_UNNOTICED);
+        let is_loaded = self
             .scheduler
-            .disturbed_at
+            .load_changed_at
             .is_some_and(|since| at < since + MAX_UNNOTICED);
         self.scheduler.drained = drained().map(|host| host.listed.id.clone()).collect();
         // The demotion of a removed manager stops tasks, too.
@@ -519,6 +518,11 @@ impl Simulation {
             {
                 service.note_stopped_tasks(&taken, hosts, at);
             }
+            let is_disturbed = is_late
+                || (is_loaded && service.listed.reserved != Resources::NONE)
+                || service
+                    .disturbed_at
+                    .is_some_and(|since| at < since + MAX_UNNOTICED);
             violations.extend(
                 service
                     .check_no_gap(&new, hosts, at)

@@ -35,7 +35,7 @@ impl Simulation {
     pub(in crate::simulation) fn change_load(&mut self, change: i32) {
         let (at, scheduler) = (self.at, &mut self.scheduler);
         scheduler.loads += change;
-        scheduler.disturbed_at = Some(at);
+        scheduler.load_changed_at = Some(at);
         let factor = if scheduler.loads > 0 { LOAD_FACTOR } else { 1 };
         for service in &mut scheduler.services {
             let ServiceMode::Replicated(usual) = service.settings.listed.mode else {
