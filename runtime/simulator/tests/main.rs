@@ -7,3 +7,4 @@ mod mutations;
 mod regressions;
 mod search;
 mod services;
+mod traffic;

@@ -353,6 +353,12 @@ fn scheduled(text: &str) -> (SimulatedCluster, Vec<Fault>) {
             web.listed.budget_label = Some("1".to_owned());
             of_size(managers, number(workers)).with_stack(&[web])
         }
+        false if workers.ends_with("with a floating IP") => {
+            crate::traffic::with_floating_ip(number(workers), workers.contains("members"))
+        }
+        false if workers.ends_with("with a load balancer") => {
+            crate::traffic::with_load_balancer(number(workers))
+        }
         false if workers.ends_with("with volumes") => of_size(managers, 0)
             .with_databases(number(workers))
             .expect(text),

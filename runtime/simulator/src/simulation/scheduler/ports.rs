@@ -21,6 +21,20 @@ impl Scheduler {
         self.services.iter().any(RunningService::uses_mesh)
     }
 
+    /// Returns the names of the services of which no task runs or starts.
+    pub(in crate::simulation) fn services_without_tasks(&self) -> impl Iterator<Item = String> {
+        let is_down = |it: &&RunningService| {
+            it.serving_tasks()
+                .chain(it.tasks_in(TaskState::Starting))
+                .next()
+                .is_none()
+        };
+        self.services
+            .iter()
+            .filter(is_down)
+            .map(|it| it.listed.name.clone())
+    }
+
     /// True if a task of the service at `index` answers.
     pub(in crate::simulation) fn is_serving(&self, index: usize) -> bool {
         self.services[index].serving_tasks().next().is_some()

@@ -58,6 +58,11 @@ impl Simulation {
             watch.named.clear();
         }
         self.traffic.watch.was_blind |= self.damage.had(&BLINDING, self.at);
+        // No request of a service that is down fails because of the change.
+        self.traffic
+            .watch
+            .named
+            .extend(self.scheduler.services_without_tasks());
         // A listing draws random numbers, and a check must not change the run.
         let Ok(inventory) =
             self.cloud
