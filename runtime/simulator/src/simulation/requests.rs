@@ -589,7 +589,9 @@ impl Simulation {
         let late = at - sent.at;
         match sent.call.action {
             _ if late < self.policy.lease_duration => {}
-            Action::SetAvailability { .. } => self.scheduler.note_late_drain(at),
+            Action::SetAvailability { .. } | Action::SetLabels { .. } => {
+                self.scheduler.note_late_drain(at)
+            }
             Action::SetRole { .. } => self.scheduler.note_late_drain(at + ROLE_CHANGE_TIME),
             _ => {}
         }

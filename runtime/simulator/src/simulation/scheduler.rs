@@ -206,7 +206,20 @@ impl Scheduler {
     }
 
     /// Returns a service that has Kit's temporary settings.
-    pub(super) fn changed_service(&self) -> Option<&str> {
+    pub(super) fn changed_service(&self, cloud: &SimCloud) -> Option<&str> {
+        // A service waits for its data on a node that the file has drained, paused or relabelled.
+        let waits_for_node = |service: &RunningService| {
+            let mut nodes = service.listed.pin.iter().flat_map(|pin| pin.nodes.values());
+            nodes.any(|id| {
+                cloud
+                    .node(id)
+                    .is_some_and(|it| it.availability != Availability::Active)
+                    || self
+                        .offers
+                        .get(id)
+                        .is_some_and(|it| !it.fits[service.index])
+            })
+        };
         // A service that no node fits stays pinned.
         let has_node = |service: &RunningService| {
             self.listed.get(service.index).is_none_or(|listed| {
@@ -219,7 +232,10 @@ impl Scheduler {
         self.services
             .iter()
             .find(|service| {
-                !service.leaving.is_empty() || (service.listed.pin.is_some() && has_node(service))
+                !service.leaving.is_empty()
+                    || (service.listed.pin.is_some()
+                        && has_node(service)
+                        && !waits_for_node(service))
             })
             .map(|service| service.listed.name.as_str())
     }
@@ -465,7 +481,12 @@ impl Simulation {
                     matches!(it.kind, OperationKind::Update | OperationKind::Remove) || is_removed;
                 it.availability.is_some() && it.pending_termination.is_empty() && is_change
             };
-            state.operations.get(address).is_some_and(is_planned)
+            let group = self.history.spec().and_then(|spec| spec.group_of(address));
+            let is_by_file =
+                group.is_some_and(|it| it.availability_of(address) == Availability::Drain);
+            // A repair gives a new node its settings at once.
+            (is_by_file && !self.damage.was_hit(address, at - MAX_UNNOTICED))
+                || state.operations.get(address).is_some_and(is_planned)
                 || state
                     .wave_of(address)
                     .is_some_and(|wave| wave.phase == Phase::Drain)
@@ -529,7 +550,24 @@ impl Simulation {
                     .err()
                     .filter(|_| !is_disturbed),
             );
-            violations.extend(service.check_budget(&new, is_disturbed).err());
+            let needs_label = service
+                .listed
+                .constraints
+                .iter()
+                .any(|it| it.contains(NODE_LABELS));
+            let is_relabelled = |host: &&Host| {
+                needs_label
+                    && host.actual.healthy
+                    && !host.is_drained()
+                    && !host.offer.fits[service.index]
+            };
+            let evicting = Vec::from_iter(
+                hosts
+                    .values()
+                    .filter(is_relabelled)
+                    .chain(new.iter().copied()),
+            );
+            violations.extend(service.check_budget(&evicting, is_disturbed).err());
         }
         for Breach(what) in violations {
             self.report_violation("I26", what);

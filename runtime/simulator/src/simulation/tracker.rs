@@ -658,7 +658,7 @@ impl Simulation {
         {
             return Some(format!("{} gets no tasks yet", node.address));
         }
-        if let Some(service) = self.scheduler.changed_service() {
+        if let Some(service) = self.scheduler.changed_service(&self.cloud) {
             return Some(format!("service {service} has Kit's temporary settings"));
         }
         if let Some(what) = self.unfinished_scaling() {
