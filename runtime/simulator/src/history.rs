@@ -297,7 +297,13 @@ impl History {
     /// Records a committed cluster state.
     pub(crate) fn note_committed(&mut self, state: Arc<ClusterState>, at: Timestamp) {
         self.proposed.clear();
-        for (_, committed) in self.epochs.range_mut(..state.epoch) {
+        // The last commit has marked all epochs of other holders before its own.
+        let last = self
+            .state
+            .as_ref()
+            .filter(|last| last.holder == state.holder);
+        let from = last.map_or(Epoch(0), |last| last.epoch.min(state.epoch));
+        for (_, committed) in self.epochs.range_mut(from..state.epoch) {
             if committed.replaced.is_none() && committed.state.holder != state.holder {
                 committed.replaced = Some((state.epoch, at));
             }

@@ -342,6 +342,14 @@ impl Simulation {
         if has_changed {
             self.scheduler.listed = listed.into();
             self.scheduler.changed_at = at;
+            if self
+                .scheduler
+                .services
+                .iter()
+                .any(|it| !it.settings.host_ports.is_empty())
+            {
+                self.touch_traffic();
+            }
             self.history.tasks = Some(kit_model::SwarmView::tasks_by_node(&self.scheduler.listed));
             self.wake_controllers_if(|_, _, running| running.reads_tasks);
             self.note_check();
@@ -418,10 +426,11 @@ impl Simulation {
         let Scheduler {
             offers, services, ..
         } = &mut self.scheduler;
+        let may_fail = services.iter().any(|it| it.settings.fails_on_new_machines);
         let host = |listed: Node| {
             let actual = self.cloud.node(&listed.id)?;
             let address = &actual.address;
-            let is_new_machine = is_new_machine(&self.cloud, &self.cluster, &actual);
+            let is_new_machine = may_fail && is_new_machine(&self.cloud, &self.cluster, &actual);
             let node = (listed.version, listed.state);
             let offer = offers
                 .get(&listed.id)

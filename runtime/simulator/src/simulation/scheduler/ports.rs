@@ -91,6 +91,7 @@ impl Simulation {
 
     /// Checks each service that has lost its last task since the last tick.
     pub(super) fn track_serving_tasks(&mut self, hosts: &HostsById) {
+        let mut has_changed = false;
         for index in 0..self.scheduler.services.len() {
             let service = &mut self.scheduler.services[index];
             let nodes =
@@ -98,6 +99,7 @@ impl Simulation {
             if nodes == service.serves_on {
                 continue;
             }
+            has_changed = true;
             service.served_on.extend(nodes.iter().cloned());
             let before = std::mem::replace(&mut service.serves_on, nodes);
             let wanted = match service.listed.mode {
@@ -114,7 +116,9 @@ impl Simulation {
                 self.check_outage(&name, &last);
             }
         }
-        self.count_requests();
+        if has_changed {
+            self.count_requests();
+        }
     }
 
     /// True if the service `name` may run on the node of `member`, or has run there. That includes
