@@ -183,6 +183,15 @@ impl<'s> PlanBuilder<'s> {
         let why = self
             .facts
             .availability_reason(disruption.member, availability);
+        // Otherwise the open operation would restore the former availability, again and again.
+        if self
+            .next_state
+            .operations
+            .get(address)
+            .is_some_and(|it| it.availability.is_some())
+        {
+            self.state_mut().operation(address)?.availability = Some(availability);
+        }
         self.push(address, set_availability(node, availability), why)
     }
 
