@@ -148,7 +148,7 @@ fn effect_of_eviction(
         _ if places.is_none() => {
             format!("({size}) is left without a node: {cause}, and no other node fits")
         }
-        _ if is_global && lost < health.wanted => return None,
+        _ if is_global && lost < expected(health) => return None,
         Some(hazard) => format!("may end permanently: {hazard}"),
         None if is_global => return effect_of_move(health, lost, ""),
         None if waits => format!("({size}) waits for its data for as long as {cause}"),
