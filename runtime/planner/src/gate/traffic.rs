@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kit_model::{Availability, Condition, Node, TaskState};
+use kit_model::{Address, Availability, Condition, Node, TaskState};
 
 use crate::facts::member::MemberContext;
 use crate::gate::{Disruption, Gate, Harm};
@@ -92,11 +92,25 @@ impl<'s> Gate<'_, 's> {
             Some(report) if report.is_withdrawn => readiness.delay,
             _ => readiness.delay + facts.policy.report_timeout,
         };
-        wait_until(facts.port_closed_left(&member.address, limit), |_| {
+        wait_until(self.notice_left(&member.address, limit), |_| {
             Condition::Withdrawing {
                 port: readiness.port,
             }
         })
+    }
+
+    /// Returns what is left of `limit` since the commit that took the traffic from a member. One plan
+    /// can end an operation and begin the next one, and the time of the first does not count.
+    pub(crate) fn notice_left(&self, address: &Address, limit: Duration) -> Duration {
+        let [committed, next] = [
+            self.facts.state.intent(address),
+            self.decisions.operation(address),
+        ]
+        .map(|operation| operation.map(|it| it.generation));
+        match committed == next {
+            true => self.facts.port_closed_left(address, limit),
+            false => limit,
+        }
     }
 
     /// No node is drained during the rollout of a service that it could run. Docker would start a
