@@ -69,6 +69,23 @@ impl LastGood {
         }
     }
 
+    /// Records `revision` for `group`, unless it has one. `groups` are all groups that exist.
+    pub fn set_if_missing<'g>(
+        &mut self,
+        group: &str,
+        revision: &RevisionId,
+        groups: impl Iterator<Item = &'g String>,
+    ) {
+        let entry = |name: &String| {
+            let own = self.get(name).or((name == group).then_some(revision));
+            (name.clone(), own.cloned())
+        };
+        *self = groups
+            .map(entry)
+            .chain(self.entries.keys().map(entry))
+            .collect();
+    }
+
     /// Returns all revisions in it, some of them repeatedly.
     pub fn revisions(&self) -> impl Iterator<Item = &RevisionId> {
         self.entries.values().flatten()

@@ -90,6 +90,16 @@ pub fn commit_revision(
     next.last_good = state
         .last_good
         .for_groups(groups, |group| !committed.groups.contains_key(group));
+    // A removal needs the readiness port of its group, also of one that was never complete.
+    let removed = committed
+        .groups
+        .values()
+        .filter(|group| !new.groups.contains_key(&group.name));
+    for group in removed.filter(|group| group.readiness.is_some()) {
+        let groups = committed.groups.keys().chain(new.groups.keys());
+        next.last_good
+            .set_if_missing(&group.name, &committed.revision, groups);
+    }
     Ok(next)
 }
 
