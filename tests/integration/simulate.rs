@@ -101,6 +101,8 @@ fn stack_gets_the_longest_outage_of_each_service() {
         line_after(&text, "Service web"),
         "stayed up, with at least 1 of 2 tasks."
     );
+    assert!(text.contains("Requests: 0 of "), "{text}");
+    assert!(line_after(&text, "Requests:").starts_with('5'), "{text}");
     assert_eq!(
         line_after(&text, "Service cache"),
         "was down for 52 s at the longest."
