@@ -227,7 +227,7 @@ impl<'a> Page<'a> {
                     DataOutcome::Kept if outage.first_tasks == 0 => "not simulated",
                     DataOutcome::Kept => "kept",
                     DataOutcome::LostInFailure => {
-                        "LOST. After a node had failed, a task started without it [KIT7096]"
+                        "LOST. After a node had failed, no task could read it [KIT7096]"
                     }
                     DataOutcome::NeedsConsent => {
                         "LOST. Kit waited until the simulated operator gave it up [KIT7096]"
@@ -238,6 +238,10 @@ impl<'a> Page<'a> {
                     "  Data in {}: {outcome}.",
                     printable_line(&outage.data.iter().join(" and "))
                 )?;
+                if outage.lost_rows > 0 {
+                    let (lost, all) = (outage.lost_rows, outage.rows);
+                    writeln!(out, "  Lost rows: {lost} of {all}, at one row a second.")?;
+                }
             }
             if !outage.longest.is_zero() || run.totals.stops > 0 {
                 writeln!(

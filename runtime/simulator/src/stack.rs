@@ -162,16 +162,20 @@ pub struct ServiceOutage {
     /// Places of its data on its nodes.
     pub data: Vec<LocalData>,
     pub data_outcome: DataOutcome,
+    /// Number of rows that it has written: one a second on each node that ran it.
+    pub rows: u64,
+    /// Number of those that none of its tasks can read at the end.
+    pub lost_rows: u64,
 }
 
 /// Fate of the data of a service in one run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DataOutcome {
-    /// Its tasks have used the same disks throughout, or it has no data.
+    /// Its tasks can read each row, or it has no data.
     #[default]
     Kept,
-    /// Docker has started a task on another disk, after a node had failed.
+    /// A failure has destroyed a disk, or Docker has started a task on another one.
     LostInFailure,
     /// Kit has held a change or a repair, until the simulated operator gave the data up.
     NeedsConsent,

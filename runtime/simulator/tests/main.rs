@@ -2,6 +2,7 @@
 
 mod autoscaling;
 mod clusters;
+mod data;
 mod drawn;
 mod mutations;
 mod regressions;

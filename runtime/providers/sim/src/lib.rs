@@ -23,7 +23,7 @@ mod swarm;
 pub use cloud::{CallStep, CloudFault, EnsembleDisk, InjectError, SimCloud, SimNode, Violation};
 pub use metadata::SimSource;
 pub use random::Random;
-pub use records::{Disk, Engine, Sender, SimMachine, SimVolume, SimVolumeState};
+pub use records::{Disk, DiskId, Engine, Sender, SimMachine, SimVolume, SimVolumeState};
 pub use settings::{SettingsError, SimSettings, Span};
 
 #[cfg(feature = "file")]

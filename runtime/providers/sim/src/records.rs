@@ -114,6 +114,9 @@ pub struct SimMachine {
     pub(crate) node: Option<Key>,
     /// Swarm state on the root disk, if the machine has no volume.
     pub(crate) root: Option<DiskSwarm>,
+    /// Number of times that the root disk was erased.
+    #[serde(default)]
+    pub(crate) erasures: u32,
     /// Member that this machine removed last from its ensemble, and the generation with
     /// which it had joined.
     #[serde(default)]
@@ -149,6 +152,21 @@ pub struct Disk {
     #[serde(default)]
     #[serde(rename = "service")]
     pub ensemble: Option<EnsembleDisk>,
+    /// Number of times that it was erased.
+    #[serde(default)]
+    pub(crate) erasures: u32,
+    /// Disks whose content it has through snapshots, each with the time of that content.
+    #[serde(default)]
+    pub copies: Vec<(DiskId, Timestamp)>,
+}
+
+/// Identity of the content of a volume or root disk. An erased disk has another one.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum DiskId {
+    /// A volume, after this number of erasures.
+    Volume(VolumeId, u32),
+    /// The root disk of a machine, after this number of erasures.
+    Root(MachineId, u32),
 }
 
 /// Volume of the simulated cloud.
@@ -247,7 +265,21 @@ pub(crate) struct TokenUse {
 /// Expiry time of a token.
 pub(crate) type TokenEnd = (Timestamp, Token);
 
+impl SimVolume {
+    /// Returns the identity of its content.
+    #[must_use]
+    pub fn disk_id(&self) -> DiskId {
+        DiskId::Volume(self.id.clone(), self.disk.erasures)
+    }
+}
+
 impl SimMachine {
+    /// Returns the identity of the content of its root disk.
+    #[must_use]
+    pub fn disk_id(&self) -> DiskId {
+        DiskId::Root(self.id.clone(), self.erasures)
+    }
+
     /// Returns the ID of the current boot.
     #[must_use]
     pub fn boot_id(&self) -> BootId {

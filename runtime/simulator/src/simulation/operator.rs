@@ -424,6 +424,10 @@ impl Simulation {
                 permission: Some(Permission::DataLoss(data_loss)),
                 ..
             }) => {
+                let mut losses = self.forecast_data(state)?;
+                losses.retain(|loss| loss.is_loss() && data_loss.contains(&loss.owner));
+                // A commit without an answer may still take effect.
+                losses.iter().for_each(|loss| self.note_consent(loss));
                 let mut next = state.clone();
                 next.guard.allow(&Consent {
                     outage: false,
@@ -460,6 +464,16 @@ impl Simulation {
                 (next != *state).then(|| (next, format!("resumes {target}{option}")))
             }
         }
+    }
+
+    /// Returns the lines about data that `kitc apply` shows without a file.
+    fn forecast_data(&mut self, state: &ClusterState) -> Option<Vec<kit_planner::DataEffect>> {
+        let inventory = self.list_as_operator()?;
+        let mut swarm = self.cloud.nodes(&self.cloud.leader()?).ok()?;
+        self.scheduler.add_tasks(&mut swarm, true);
+        let swarm = kit_planner::identify_nodes(&swarm, &inventory);
+        let specs: Specs = self.history.specs.values().cloned().collect();
+        Some(kit_planner::forecast(&specs, &inventory, &swarm, state, None).data)
     }
 
     /// Conditions that the controller on the leader reports.

@@ -8,6 +8,7 @@ mod data;
 mod load;
 mod ports;
 mod scaling;
+mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -92,6 +93,7 @@ struct RunningService {
     leaving: BTreeMap<NodeId, u64>,
     tasks: Vec<SimTask>,
     data: data::WrittenData,
+    rows: writer::Rows,
     /// Nodes on which another service has one of its host ports.
     ports_in_use: BTreeSet<NodeId>,
     /// Memory and CPUs that are left on each node. Empty if it reserves none.
@@ -330,6 +332,7 @@ impl Simulation {
             .services
             .iter_mut()
             .for_each(|service| service.measure(&hosts, at));
+        self.write_rows(&hosts);
         self.track_serving_tasks(&hosts);
         let listed: Vec<SwarmService> = self
             .scheduler

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Approval, Call, ClusterState, ControllerIdentity, Event, MachineId,
-    MachineState, NodeId, Outcome, Phase, Role, Timestamp, VolumeId,
+    Action, Address, Call, ClusterState, ControllerIdentity, Event, MachineId, MachineState,
+    NodeId, Outcome, Phase, Role, Timestamp, VolumeId,
 };
 use kit_planner::Reconciler;
 use kit_sim::{SimMachine, SimNode};
@@ -645,7 +645,7 @@ impl Simulation {
             return Some(format!("{address} has an open operation"));
         }
         let mut orders = state.approvals.iter();
-        if let Some(order) = orders.find(|order| matches!(order, Approval::Replace { .. })) {
+        if let Some(order) = orders.find(|order| order.is_order()) {
             return Some(format!("{} waits for its new machine", order.address()));
         }
         if let Some(service) = self.scheduler.starting_service() {
@@ -718,6 +718,7 @@ impl Simulation {
 
     /// Returns the result of the run.
     pub(crate) fn into_run(mut self, seed: u64, faults: &[Fault]) -> Run {
+        self.count_lost_rows();
         let mut outages = std::mem::take(&mut self.scheduler).into_outages();
         self.add_requests(&mut outages);
         let unhealthy = self

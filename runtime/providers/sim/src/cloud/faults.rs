@@ -275,10 +275,17 @@ impl SimCloud {
     fn wipe_disk(&mut self, address: &Address) -> Result<(), InjectError> {
         let volume = self.volume_of_member(address);
         match volume.and_then(|volume| self.volumes.get_mut(&volume)) {
-            Some(volume) => volume.disk = Disk::default(),
+            Some(volume) => {
+                volume.disk = Disk {
+                    erasures: volume.disk.erasures + 1,
+                    ..Disk::default()
+                }
+            }
             None => {
                 let key = self.machine_at(address)?;
-                self.machine_mut(key).root = None;
+                let machine = self.machine_mut(key);
+                machine.root = None;
+                machine.erasures += 1;
             }
         }
         Ok(())

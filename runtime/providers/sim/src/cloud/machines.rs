@@ -84,6 +84,7 @@ impl SimCloud {
             finding: None,
             node: None,
             root: None,
+            erasures: 0,
             removed: None,
         };
         self.machines.insert(key, machine);

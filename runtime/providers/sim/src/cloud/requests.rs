@@ -458,7 +458,8 @@ impl SimCloud {
         keep: u32,
     ) -> Result<(), CallError> {
         let (_, found) = self.volume_for(volume)?;
-        let (ownership, disk) = (found.ownership.clone(), found.disk.clone());
+        let (ownership, mut disk) = (found.ownership.clone(), found.disk.clone());
+        disk.copies.push((found.disk_id(), self.now));
         let snapshot = SimSnapshot {
             volume: volume.clone(),
             ownership,

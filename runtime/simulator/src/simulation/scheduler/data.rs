@@ -1,10 +1,11 @@
-//! Data that simulated tasks write, and the check of I29. It follows tasks and disks by itself,
-//! without the planner's functions.
+//! The check of I29. It follows tasks and machines by itself, and knows consents only from the
+//! commands of the operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kit_model::{Address, ClusterState, LocalData, MachineId, NodeId, TaskState, Timestamp};
+use kit_planner::{DataEffect, DataFate};
 
 use super::{Host, HostsById, RunningService, Slot};
 use crate::simulation::Simulation;
@@ -18,13 +19,33 @@ const MAX_UNSEEN: Duration = Duration::from_secs(20);
 pub(super) struct WrittenData {
     /// Machines on which a task has run, each with its node and the first time.
     machines: BTreeMap<MachineId, (NodeId, Timestamp)>,
-    /// Disks of its tasks when the cluster was first ready: a member, and its machine unless the disk
-    /// outlives that.
-    first_disks: Option<BTreeSet<(Address, Option<MachineId>)>>,
-    /// Tasks that Kit has stopped, each with the members on which it may start again.
-    stopped: Vec<(Slot, BTreeSet<Address>)>,
-    /// Last commit with a consent. Its requests may arrive after a new revision has ended that.
-    consent_at: Option<Timestamp>,
+    stopped: Vec<StoppedTask>,
+    /// Machines that the operator was shown with a consent.
+    given_up: BTreeSet<MachineId>,
+    /// Members whose volumes it may leave behind.
+    may_leave: BTreeSet<Address>,
+    /// Cause of a loss to which the operator has consented.
+    pub(super) outcome: DataOutcome,
+}
+
+/// Task that Kit has stopped.
+#[derive(Debug, Clone)]
+struct StoppedTask {
+    slot: Slot,
+    address: Address,
+    machine: Option<MachineId>,
+    /// Members on which it may start again.
+    homes: BTreeSet<Address>,
+}
+
+impl WrittenData {
+    fn may_move(&self, task: &StoppedTask) -> bool {
+        self.may_leave.contains(&task.address)
+            || task
+                .machine
+                .iter()
+                .any(|machine| self.given_up.contains(machine))
+    }
 }
 
 impl RunningService {
@@ -64,9 +85,12 @@ impl RunningService {
                     && task.state == TaskState::Running
                     && task.node.as_ref() == Some(&host.listed.id)
             });
-            self.data
-                .stopped
-                .extend(own.map(|task| (task.slot.clone(), homes.clone())));
+            self.data.stopped.extend(own.map(|task| StoppedTask {
+                slot: task.slot.clone(),
+                address: host.actual.address.clone(),
+                machine: host.actual.machine.clone(),
+                homes: homes.clone(),
+            }));
         }
     }
 }
@@ -74,19 +98,25 @@ impl RunningService {
 impl Simulation {
     /// True if all of `data` outlives a machine of `address`.
     fn outlives_machine(&self, data: &[LocalData], address: &Address) -> bool {
-        let is_safe = |place: &LocalData| {
-            let data_volume = self.cluster.spec().volume(&address.data_volume());
-            let mount = data_volume.and_then(|volume| volume.properties.get("mount")?.as_str());
-            matches!(place, LocalData::Volume(_))
-                || place.is_in("/var/lib/docker")
-                || mount.is_some_and(|mount| place.is_in(mount))
+        data.iter()
+            .all(|place| self.volume_with(place, address).is_some())
+    }
+
+    /// Records that the operator consents to a loss that the forecast has shown.
+    pub(in crate::simulation) fn note_consent(&mut self, loss: &DataEffect) {
+        let mut services = self.scheduler.services.iter_mut();
+        let Some(service) = services.find(|service| service.listed.name == loss.owner) else {
+            return;
         };
-        let has_volume = self
-            .history
-            .specs
-            .values()
-            .any(|spec| spec.has_volume(address));
-        self.cluster.has_hosts() || (has_volume && data.iter().all(is_safe))
+        let (data, address) = (&mut service.data, &loss.address);
+        data.outcome = data.outcome.max(DataOutcome::NeedsConsent);
+        let machines = self.cloud.live_machines_at(address);
+        data.given_up
+            .extend(machines.map(|machine| machine.id.clone()));
+        if loss.fate == DataFate::LeftBehind && address.slot().is_none() {
+            data.may_leave.insert(address.clone());
+            service.rows.give_up(address);
+        }
     }
 
     /// Records where tasks write, and checks that those that Kit has stopped return to their data.
@@ -103,7 +133,6 @@ impl Simulation {
                     .filter_map(|task| task.host(hosts))
                     .filter(|host| host.actual.healthy),
             );
-            let mut disks = BTreeSet::new();
             for Host { actual, .. } in running {
                 let Some(machine) = &actual.machine else {
                     continue;
@@ -114,45 +143,21 @@ impl Simulation {
                     .machines
                     .entry(machine.clone())
                     .or_insert((actual.id.clone(), self.at));
-                let is_own = !self.outlives_machine(&service.listed.data, &actual.address);
-                disks.insert((actual.address.clone(), is_own.then(|| machine.clone())));
             }
-            let is_complete = service
-                .tasks
-                .iter()
-                .all(|task| task.state == TaskState::Running);
-            match (&mut service.outage, &mut service.data.first_disks) {
-                (Some(outage), Some(first))
-                    if !disks.is_subset(first) && !first.is_subset(&disks) && is_complete =>
-                {
-                    outage.data_outcome = outage.data_outcome.max(DataOutcome::LostInFailure);
+            for stopped in std::mem::take(&mut service.data.stopped) {
+                if service.data.may_move(&stopped) {
+                    continue;
                 }
-                (Some(_), _) => {}
-                (None, first) => *first = Some(disks),
-            }
-            let has_consent = self
-                .history
-                .state
-                .as_ref()
-                .is_some_and(|state| state.guard.may_lose_data_of(name))
-                || service
-                    .data
-                    .consent_at
-                    .is_some_and(|at| self.at < at + self.policy.settle_time);
-            for (slot, homes) in std::mem::take(&mut service.data.stopped)
-                .into_iter()
-                .filter(|_| !has_consent)
-            {
                 let task = service
                     .tasks
                     .iter()
-                    .find(|task| task.slot == slot && task.is_wanted());
+                    .find(|task| task.slot == stopped.slot && task.is_wanted());
                 match task
                     .and_then(|task| task.host(hosts))
                     .map(|host| &host.actual.address)
                 {
-                    None => service.data.stopped.push((slot, homes)),
-                    Some(address) if homes.contains(address) => {}
+                    None => service.data.stopped.push(stopped),
+                    Some(address) if stopped.homes.contains(address) => {}
                     Some(address) => self.report_violation(
                         "I29",
                         format!("{name} starts on {address}, away from its data"),
@@ -169,21 +174,10 @@ impl Simulation {
         old: Option<&ClusterState>,
         new: &ClusterState,
     ) {
-        let mut services = std::mem::take(&mut self.scheduler.services);
-        for service in &mut services {
+        let services = std::mem::take(&mut self.scheduler.services);
+        for service in &services {
             let name = &service.listed.name;
-            if new.guard.may_lose_data_of(name) {
-                service.data.stopped.clear();
-                service.data.consent_at = Some(self.at);
-                service
-                    .outage
-                    .iter_mut()
-                    .for_each(|outage| outage.data_outcome = DataOutcome::NeedsConsent);
-                continue;
-            }
-            // The plan that has used a consent may also end it.
-            let had_consent = old.is_some_and(|old| old.guard.may_lose_data_of(name));
-            let Some(write) = self.history.write_of(new).filter(|_| !had_consent) else {
+            let Some(write) = self.history.write_of(new) else {
                 continue;
             };
             let is_deleted = |(id, (node, since)): &(&MachineId, &(NodeId, Timestamp))| {
@@ -211,6 +205,7 @@ impl Simulation {
                     .is_some_and(|inventory| inventory.ending.contains(*id));
                 is_pending(new)
                     && !old.is_some_and(is_pending)
+                    && !service.data.given_up.contains(*id)
                     && is_known()
                     && !is_ending
                     && machine.state != kit_model::MachineState::ShuttingDown
