@@ -59,6 +59,7 @@ impl ConsentArgs {
         Ok(Some(review.check(&Consent {
             outage: self.allow_outage,
             data_loss: self.data_loss(),
+            ..Consent::default()
         })?))
     }
 

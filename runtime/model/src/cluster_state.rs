@@ -17,8 +17,8 @@ use crate::{
 /// A new field of the standard library raises it too, because older controllers would ignore it.
 pub const STATE_FORMAT: u32 = 18;
 
-/// Last format that changed the fields of the cluster state itself. Later ones only add fields to
-/// the standard library, so their state needs no conversion.
+/// Last format that changed existing fields of the cluster state. Later ones only add optional
+/// fields to it or to the standard library, so their state needs no conversion.
 pub const LAYOUT_FORMAT: u32 = 16;
 
 /// First format whose controllers read encrypted configs.

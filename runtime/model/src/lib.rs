@@ -111,7 +111,7 @@ pub use plain_text::plain_text;
 pub use plan::{BlockedCondition, Condition, Plan, Step, short_duration};
 pub use policy::Policy;
 pub use resources::Resources;
-pub use service_guard::{Consent, ServiceGuard, ServiceHarm, ServiceShortage};
+pub use service_guard::{Consent, DataLoss, LossKind, ServiceGuard, ServiceHarm, ServiceShortage};
 pub use slots::SkippedSlots;
 pub use spec::{
     Amount, DOCKER_POOL, EnsembleScripts, EnsembleSpec, GroupSpec, MemberSpec, NodeSettings,

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ClusterState;
 use crate::identity::{Address, ContentHash, MachineId};
 
 /// Maximum number of services that are recorded as broken. Each has 13 bytes. An update waits for
@@ -13,6 +14,10 @@ const MAX_EXCUSED: usize = 100;
 
 /// Length of the hash that replaces the name of a service.
 const KEY_CHARS: usize = 8;
+
+/// Maximum number of recorded consents. Each has up to 27 bytes. A change with more waits for the
+/// next consent once it has used these.
+const MAX_CONSENTS: usize = 150;
 
 /// Record of the running update or scale-down. Its size depends on neither nodes nor healthy
 /// services.
@@ -27,7 +32,8 @@ pub struct ServiceGuard {
     /// the cluster is up to date.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_end: bool,
-    /// Hashes of the names in [`Consent::data_loss`]. They last until the cluster is up to date.
+    /// Data that an operator has given up. Each entry joins the hashes of an address, of an owner, and
+    /// for a deletion of a machine. Before format 18 it had only the owner, which matches nothing.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub may_lose: BTreeSet<String>,
     /// Failed machines that Kit does not delete, with the services and containers whose data they
@@ -54,6 +60,27 @@ pub struct Consent {
     pub outage: bool,
     /// Services and containers whose data may be deleted or left behind.
     pub data_loss: BTreeSet<String>,
+    /// The losses of those that the operator was shown. The consent covers no others.
+    #[serde(skip)]
+    pub losses: Vec<DataLoss>,
+}
+
+/// Loss of the data that one service or container has on one disk.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DataLoss {
+    /// Name of the service or container.
+    pub owner: String,
+    /// First address of the member, slot or data volume.
+    pub address: Address,
+    pub kind: LossKind,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LossKind {
+    /// The root disk of this machine is deleted.
+    Deleted(MachineId),
+    /// The disk stays, and the owner starts on another node.
+    LeftBehind,
 }
 
 /// Service that did not recover in time.
@@ -105,21 +132,30 @@ impl ServiceGuard {
         }
     }
 
-    /// Records the consent of an operator.
-    pub fn allow(&mut self, consent: &Consent) {
-        self.may_end |= consent.outage;
-        self.may_lose
-            .extend(consent.data_loss.iter().map(|name| key_of(name)));
-    }
-
-    pub fn withdraw_consent(&mut self, name: &str) {
-        self.may_lose.remove(&key_of(name));
-    }
-
-    /// True if an operator has given up the data of this service or container.
+    /// True if `owner` may start away from its data on `address`.
     #[must_use]
-    pub fn may_lose_data_of(&self, name: &str) -> bool {
-        !self.may_lose.is_empty() && self.may_lose.contains(&key_of(name))
+    pub fn may_leave(&self, owner: &str, address: &Address) -> bool {
+        if self.may_lose.is_empty() {
+            return false;
+        }
+        let key = consent_key(owner, address, None);
+        self.may_lose.iter().any(|entry| entry.starts_with(&key))
+    }
+
+    /// True if the data of `owner` may be deleted with this machine of `address`.
+    #[must_use]
+    pub fn may_delete(&self, owner: &str, address: &Address, machine: &MachineId) -> bool {
+        !self.may_lose.is_empty()
+            && self
+                .may_lose
+                .contains(&consent_key(owner, address, Some(machine)))
+    }
+
+    /// Ends the consents for all members and slots except those that are `changing`.
+    pub fn retain_consents(&mut self, changing: impl Iterator<Item = Address>) {
+        let keys = BTreeSet::from_iter(changing.map(|address| key_of(address.as_str())));
+        self.may_lose
+            .retain(|entry| entry.get(..KEY_CHARS).is_some_and(|key| keys.contains(key)));
     }
 
     /// Records that a service may lack `tasks`, if there is space for it.
@@ -129,6 +165,51 @@ impl ServiceGuard {
             self.excused.insert(key, tasks);
         }
     }
+}
+
+impl ClusterState {
+    /// Records the consent of an operator.
+    pub fn allow(&mut self, consent: &Consent) {
+        self.guard.may_end |= consent.outage;
+        for DataLoss {
+            owner,
+            address,
+            kind,
+        } in &consent.losses
+        {
+            let machine = match kind {
+                LossKind::Deleted(machine) => Some(machine),
+                LossKind::LeftBehind => None,
+            };
+            if self.guard.may_lose.len() < MAX_CONSENTS {
+                self.guard
+                    .may_lose
+                    .insert(consent_key(owner, address, machine));
+            }
+        }
+    }
+
+    /// True if an operator has consented to `loss`.
+    #[must_use]
+    pub fn allows(&self, loss: &DataLoss) -> bool {
+        let DataLoss {
+            owner,
+            address,
+            kind,
+        } = loss;
+        match kind {
+            LossKind::Deleted(machine) => self.guard.may_delete(owner, address, machine),
+            LossKind::LeftBehind => self.guard.may_leave(owner, address),
+        }
+    }
+}
+
+fn consent_key(owner: &str, address: &Address, machine: Option<&MachineId>) -> String {
+    let names = [address.as_str(), owner].into_iter();
+    names
+        .chain(machine.map(MachineId::as_str))
+        .map(key_of)
+        .collect()
 }
 
 fn key_of(service: &str) -> String {

@@ -25,6 +25,7 @@ use crate::life_cycle::wave::continue_removed_waves;
 use crate::observation::members::{ObservedState, Specs};
 use crate::proposals::autoscale::scale_for_tasks;
 use crate::proposals::ensemble::plan_ensemble;
+use crate::proposals::consents::end_consents;
 use crate::proposals::groups::{
     has_new_slots, repair_and_update_slots, repair_members, update_managers, update_members,
     update_slots_and_kept_machines,
@@ -194,6 +195,7 @@ fn plan_workers(plan: &mut PlanBuilder<'_>) {
     update_pins(plan);
     finish_updates(plan);
     finish_waves(plan);
+    end_consents(plan);
 }
 
 /// Marks the volume of the first manager as formed. Nothing else happens before that.

@@ -2,6 +2,7 @@
 //! order; the gate decides, and the life cycle does the work.
 
 pub(crate) mod autoscale;
+pub(crate) mod consents;
 pub(crate) mod ensemble;
 pub(crate) mod groups;
 pub(crate) mod hook;

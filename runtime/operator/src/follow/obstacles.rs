@@ -135,10 +135,11 @@ pub(super) fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> 
                     .is_some_and(|spec| spec.managers().len() == 1)
         }
         Condition::DataAtRisk { owners } | Condition::DataKept { owners, .. } => {
-            is_idle
-                && !owners
-                    .iter()
-                    .all(|owner| state.guard.may_lose_data_of(owner))
+            let is_allowed = |owner: &String| {
+                let mut addresses = blocked.address.iter();
+                addresses.any(|address| state.guard.may_leave(owner, address))
+            };
+            is_idle && !owners.iter().all(is_allowed)
         }
         _ => false,
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use itertools::Itertools as _;
-use kit_model::{ClusterState, Consent};
+use kit_model::{ClusterState, Consent, DataLoss};
 use kit_planner::{DataEffect, Forecast, ManualDrain, Specs, choose_slots, forecast};
 use kit_system::{OperatorError, codes};
 use serde::Serialize;
@@ -22,6 +22,9 @@ pub struct Review {
     /// which may be the one that saves the data.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub on_hold_for: BTreeSet<String>,
+    /// The losses of the forecast with their disks, which are all that a consent can cover.
+    #[serde(skip)]
+    shown: Vec<DataLoss>,
 }
 
 impl Review {
@@ -54,12 +57,12 @@ impl Review {
                 "change the service (`kitc explain KIT7093` shows how), or add --allow-outage",
             );
         }
-        let owners = self.forecast.losses().map(|loss| loss.owner.clone());
+        let mut losses = self.shown.clone();
+        losses.retain(|loss| given.data_loss.contains(&loss.owner));
         Ok(Consent {
             outage: given.outage && outage.is_some(),
-            data_loss: owners
-                .filter(|owner| given.data_loss.contains(owner))
-                .collect(),
+            data_loss: losses.iter().map(|loss| loss.owner.clone()).collect(),
+            losses,
         })
     }
 }
@@ -82,13 +85,15 @@ impl Operator {
         );
 
         let mut review = Review::default();
-        for loss @ DataEffect { owner, .. } in forecast.losses() {
-            let is_earlier = earlier.data.contains(loss);
-            if is_earlier && !state.guard.may_lose_data_of(owner) {
+        for effect @ DataEffect { owner, .. } in &forecast.data {
+            let Some(loss) = effect.loss() else { continue };
+            let is_earlier = earlier.data.contains(effect);
+            if is_earlier && !state.allows(&loss) {
                 review.on_hold_for.insert(owner.clone());
-            } else if !is_earlier || !next.guard.may_lose_data_of(owner) {
+            } else if !is_earlier || !next.allows(&loss) {
                 review.needs_consent.data_loss.insert(owner.clone());
             }
+            review.shown.push(loss);
         }
         let is_new_revision = next.revision != state.revision;
         review.needs_consent.outage = forecast

@@ -47,7 +47,7 @@ impl Operator {
         self.change_state(Some(&committed), Some(new), &|cluster_state| {
             match commits(cluster_state) {
                 Ok(mut next) => {
-                    next.guard.allow(consent);
+                    next.allow(consent);
                     Ok(next.signed(commit.clone()))
                 }
                 // Committed before, possibly by an earlier attempt whose answer was lost.

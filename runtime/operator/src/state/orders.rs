@@ -78,7 +78,7 @@ impl Operator {
         let committed = self.spec_to_change(None).await?;
         self.change_state(None, None, &|state| {
             let mut next = order.add_to(state, &committed)?;
-            next.guard.allow(consent);
+            next.allow(consent);
             Ok(next)
         })
         .await

@@ -429,13 +429,13 @@ impl<'a> StateUpdate<'a> {
         self.state.guard = ServiceGuard {
             moving: self.state.guard.moving,
             pinning: self.state.guard.pinning,
+            may_lose: std::mem::take(&mut self.state.guard.may_lose),
             kept: std::mem::take(&mut self.state.guard.kept),
             ..ServiceGuard::default()
         };
     }
 
-    /// Records a failed machine with data of `owners`, if there is space for it. Earlier consents
-    /// for them end, because they were not meant for this machine.
+    /// Records a failed machine with data of `owners`, if there is space for it.
     pub(crate) fn keep_machine(&mut self, machine: &MachineId, owners: &[String]) {
         let (kept, named) = (
             &self.state.guard.kept,
@@ -450,9 +450,6 @@ impl<'a> StateUpdate<'a> {
                 .guard
                 .kept
                 .insert(machine.clone(), named.to_vec());
-            owners
-                .iter()
-                .for_each(|owner| self.state.guard.withdraw_consent(owner));
         }
     }
 

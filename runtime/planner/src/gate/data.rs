@@ -80,7 +80,7 @@ impl<'s> Gate<'_, 's> {
         effects.retain(|effect| effect.fate == DataFate::Deleted);
         let is_given_up = |owner: &str| {
             let mut services = facts.swarm.workload.services().iter();
-            facts.state.guard.may_lose_data_of(owner)
+            facts.state.guard.may_delete(owner, address, &machine.id)
                 || services.any(|service| {
                     service.name == owner && service.data.is_empty() && service.data_label.is_some()
                 })
@@ -92,15 +92,7 @@ impl<'s> Gate<'_, 's> {
             .get(&machine.id)
             .into_iter()
             .flatten();
-        // A consent is for the machines of a change, and for those that had failed before it.
-        let is_new_failure = facts.spec.contains(address)
-            && !self.decisions.is_outdated(member)
-            && !facts.state.guard.kept.contains_key(&machine.id);
-        let mut owners = if is_new_failure {
-            effects.into_iter().map(|effect| effect.owner).collect()
-        } else {
-            self.without_consent(effects)
-        };
+        let mut owners = self.without_consent(effects);
         owners.extend(recorded.filter(|owner| !is_given_up(owner)).cloned());
         let owners = Vec::from_iter(owners);
         if owners.is_empty() {
@@ -115,12 +107,10 @@ impl<'s> Gate<'_, 's> {
 
     /// Returns the services and containers that lose data, and lack an operator's consent.
     fn without_consent(&self, effects: Vec<DataEffect>) -> BTreeSet<String> {
-        let owners = effects
-            .into_iter()
-            .filter(DataEffect::is_loss)
-            .map(|effect| effect.owner);
-        owners
-            .filter(|owner| !self.facts.state.guard.may_lose_data_of(owner))
+        let losses = effects.into_iter().filter_map(|effect| effect.loss());
+        losses
+            .filter(|loss| !self.facts.state.allows(loss))
+            .map(|loss| loss.owner)
             .collect()
     }
 
@@ -143,8 +133,7 @@ impl<'s> Gate<'_, 's> {
     fn check_demotion(&self, node: &Node) -> StepResult {
         let services = self.facts.services()?.iter().map(|health| health.service);
         let evicted = services.filter(|service| {
-            needs_manager_on(service, node)
-                && !self.facts.state.guard.may_lose_data_of(&service.name)
+            needs_manager_on(service, node) && !self.facts.may_leave(service, node)
         });
         check_none_at_risk(evicted.map(|service| service.name.clone()).collect())
     }

@@ -65,7 +65,7 @@ fn admit<'m, 's>(
     if facts.evicts_tasks(member, node) {
         let is_evicted = |service: &SwarmService| {
             facts.evicts(member, node, service)
-                && !facts.state.guard.may_lose_data_of(&service.name)
+                && !facts.may_leave(service, node)
         };
         pin_services(plan, &member.address, node, is_evicted)?;
     }

@@ -98,8 +98,12 @@ pub(crate) fn update_pins(plan: &mut PlanBuilder<'_>) {
     }
     let upcoming = upcoming_nodes(plan);
     for service in services {
-        let is_protected =
-            !facts.state.guard.may_lose_data_of(&service.name) && !lacks_placed_tasks(service);
+        let mut homes = service
+            .task_nodes()
+            .filter_map(|node| facts.swarm.node(node));
+        let is_protected = !lacks_placed_tasks(service)
+            && (facts.state.guard.may_lose.is_empty()
+                || !homes.any(|node| facts.may_leave(service, node)));
         match &service.pin {
             _ if plan.pinned.contains(service.name.as_str()) => {}
             Some(pin) => update_pin(
@@ -166,9 +170,11 @@ fn update_pin<'s>(
     continues: bool,
 ) {
     let facts = plan.facts;
-    let is_protected = service.has_data() && !facts.state.guard.may_lose_data_of(&service.name);
+    let is_protected = |member: &&Address| {
+        service.has_data() && !facts.state.guard.may_leave(&service.name, member)
+    };
     // A member was removed while its node was down, or no longer fits.
-    let never_returning = pin.nodes.iter().find_map(|(key, id)| {
+    let mut never_returning = pin.nodes.iter().filter_map(|(key, id)| {
         let Some(node) = facts.swarm.node(id) else {
             return pin
                 .members()
@@ -182,7 +188,7 @@ fn update_pin<'s>(
                 && facts.data().moves_away(service, node)
         })
     });
-    if let Some(member) = never_returning.filter(|_| is_protected) {
+    if let Some(member) = never_returning.find(is_protected) {
         let owners = vec![service.name.clone()];
         return plan.wait(Some(member), Condition::DataAtRisk { owners });
     }
@@ -257,6 +263,6 @@ fn is_awaited<'s>(facts: &'s Facts<'s>, service: &SwarmService, id: &NodeId) -> 
         && node.availability == Availability::Active
         && service.fits(node)
         && may_stay(service, node, facts.spec);
-    (returns || !facts.state.guard.may_lose_data_of(&service.name))
+    (returns || !facts.may_leave(service, node))
         && (!accepts || (lacks_placed_tasks(service) && !service.has_task_on(id)))
 }

@@ -5,8 +5,7 @@
 use std::time::Duration;
 
 use kit_model::{
-    Address, BlockedCondition, Condition, GroupSpec, Node, Operation, Phase, Role, ServiceHarm,
-    ServiceShortage,
+    Address, Condition, GroupSpec, Node, Operation, Phase, Role, ServiceHarm, ServiceShortage,
 };
 
 use crate::builder::PlanBuilder;
@@ -251,18 +250,8 @@ pub(crate) fn finish_waves(plan: &mut PlanBuilder<'_>) {
         && !has_waves
         && plan.next_state.operations.is_empty()
         && plan.facts.inventory.complete
+        && plan.blocked.is_empty()
     {
-        // These can last for weeks, and a consent must not apply to a later change.
-        let is_lasting = |blocked: &BlockedCondition| {
-            matches!(
-                blocked.reason,
-                Condition::MemberPaused { .. } | Condition::DataKept { .. }
-            ) || blocked.reason.is_about_autoscaling()
-        };
-        if plan.blocked.is_empty() {
-            plan.state_mut().forget_guard();
-        } else if plan.blocked.iter().all(is_lasting) {
-            plan.state_mut().guard.may_lose.clear();
-        }
+        plan.state_mut().forget_guard();
     }
 }

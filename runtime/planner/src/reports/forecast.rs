@@ -255,30 +255,44 @@ impl Forecast {
     /// Adds the data that only Kit's records know: that of kept machines whose tasks Docker has
     /// forgotten, and that of removed members without a machine, for which a pinned service waits.
     fn add_recorded_data(&mut self, observed: &ObservedState<'_>, state: &ClusterState) {
-        let mut add = |fate, owner: &String, data: &[LocalData], address: &Address| {
-            if !self
-                .losses()
-                .any(|loss| loss.owner == *owner && loss.address == *address)
-            {
+        let mut add = |fate, owner: &String, data: &[LocalData], address: &Address, machine| {
+            if !self.losses().any(|loss| {
+                loss.owner == *owner
+                    && loss.address == *address
+                    && (loss.machine == machine || fate != DataFate::Deleted)
+            }) {
                 self.data.push(DataEffect {
                     fate,
                     owner: owner.clone(),
                     is_container: false,
                     is_old_copy: false,
                     data: data.to_vec(),
+                    machine,
                     address: address.clone(),
                 });
             }
         };
         for machine in observed.inventory.live_machines() {
             for owner in state.guard.kept.get(&machine.id).into_iter().flatten() {
-                add(DataFate::Deleted, owner, &[], &machine.ownership.address);
+                add(
+                    DataFate::Deleted,
+                    owner,
+                    &[],
+                    &machine.ownership.address,
+                    Some(machine.id.clone()),
+                );
             }
         }
         for service in observed.swarm.workload.services() {
             let members = service.pin.iter().flat_map(Pin::members);
             for member in members.filter(|member| !observed.spec.contains(member)) {
-                add(DataFate::LeftBehind, &service.name, &service.data, member);
+                add(
+                    DataFate::LeftBehind,
+                    &service.name,
+                    &service.data,
+                    member,
+                    None,
+                );
             }
         }
     }

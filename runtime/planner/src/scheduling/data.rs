@@ -6,8 +6,8 @@ use std::fmt::Display;
 
 use itertools::Itertools as _;
 use kit_model::{
-    Address, Availability, ClusterState, GroupSpec, Inventory, LocalData, Machine, Node,
-    ServiceMode, SkippedSlots, Spec, SwarmService, SwarmView,
+    Address, Availability, ClusterState, DataLoss, GroupSpec, Inventory, LocalData, LossKind,
+    Machine, MachineId, Node, ServiceMode, SkippedSlots, Spec, SwarmService, SwarmView,
 };
 use serde::Serialize;
 
@@ -32,6 +32,9 @@ pub struct DataEffect {
     /// Its places. Empty if they are no longer known.
     pub data: Vec<LocalData>,
     pub address: Address,
+    /// The machine whose end deletes it.
+    #[serde(skip)]
+    pub machine: Option<MachineId>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -50,6 +53,21 @@ impl DataEffect {
     #[must_use]
     pub fn is_loss(&self) -> bool {
         self.fate != DataFate::Kept
+    }
+
+    /// Returns what an operator consents to. `None` if the data is kept.
+    #[must_use]
+    pub fn loss(&self) -> Option<DataLoss> {
+        let kind = match (&self.machine, self.fate) {
+            (_, DataFate::Kept) => return None,
+            (Some(machine), _) => LossKind::Deleted(machine.clone()),
+            (None, _) => LossKind::LeftBehind,
+        };
+        Some(DataLoss {
+            owner: self.owner.clone(),
+            address: self.address.clone(),
+            kind,
+        })
     }
 
     /// True if both differ only in their node.
@@ -199,6 +217,9 @@ impl<'a> DataView<'a> {
                     .cloned()
                     .collect(),
                 address: address.clone(),
+                machine: ending
+                    .filter(|_| fate == DataFate::Deleted)
+                    .map(|machine| machine.id.clone()),
             })
         };
         let containers = swarm.containers.get(&node.id).into_iter().flatten();

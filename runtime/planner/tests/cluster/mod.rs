@@ -1113,10 +1113,21 @@ impl TestCluster {
                 self.state.guard.moving = true;
             }
             "may-end" => self.state.guard.may_end = true,
-            "may-lose" => self.state.guard.allow(&Consent {
-                outage: false,
-                data_loss: [words[1].to_owned()].into(),
-            }),
+            "may-lose" => {
+                let machine = match after("machine") {
+                    Some(id) => id.into(),
+                    None => self.machine(&address(2)).id.clone(),
+                };
+                let loss = kit_model::DataLoss {
+                    owner: words[1].to_owned(),
+                    address: address(2),
+                    kind: kit_model::LossKind::Deleted(machine),
+                };
+                self.state.allow(&Consent {
+                    losses: vec![loss],
+                    ..Consent::default()
+                });
+            }
             "kept" => {
                 let machine = self.machine(&address(1)).id.clone();
                 self.state

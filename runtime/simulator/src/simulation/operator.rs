@@ -429,9 +429,13 @@ impl Simulation {
                 // A commit without an answer may still take effect.
                 losses.iter().for_each(|loss| self.note_consent(loss));
                 let mut next = state.clone();
-                next.guard.allow(&Consent {
+                next.allow(&Consent {
                     outage: false,
                     data_loss: data_loss.clone(),
+                    losses: losses
+                        .iter()
+                        .filter_map(kit_planner::DataEffect::loss)
+                        .collect(),
                 });
                 let names = Vec::from_iter(data_loss.iter().cloned()).join(", ");
                 (next != *state).then(|| (next, format!("gives up the data of {names}")))

@@ -1,0 +1,52 @@
+//! The end of consents to the loss of data.
+
+use kit_model::{Address, Node, Pin};
+
+use crate::builder::PlanBuilder;
+
+/// Ends the consents for each member or slot whose own change is over. Other changes may wait for
+/// weeks, and its next loss must need a new consent.
+pub(crate) fn end_consents(plan: &mut PlanBuilder<'_>) {
+    let facts = plan.facts;
+    if facts.state.guard.may_lose.is_empty() || !facts.inventory.complete {
+        return;
+    }
+    if facts.state.guard.pinning && facts.services().is_err() {
+        return;
+    }
+    let services = facts.swarm.workload.services().iter();
+    let pinned = services
+        .flat_map(|service| &service.pin)
+        .flat_map(Pin::members);
+    let removed = facts.observed.removed.iter().copied().filter(|address| {
+        let member = facts.observed.member(address);
+        member.has_machine() || !member.nodes.is_empty()
+    });
+    let wanted = facts
+        .spec
+        .groups
+        .values()
+        .flat_map(|group| group.addresses());
+    let mut changing = Vec::from_iter(wanted.filter(|address| is_changing(plan, address)));
+    changing.extend(pinned.chain(removed).cloned());
+    plan.state_mut().guard.retain_consents(changing.into_iter());
+}
+
+/// True if Kit has yet to replace a machine of `address`, or to take a service off its node.
+fn is_changing(plan: &PlanBuilder<'_>, address: &Address) -> bool {
+    let facts = plan.facts;
+    let member = facts.member(address);
+    let differs = |node: &Node| {
+        let mut services = facts.swarm.workload.services().iter();
+        !facts.has_wanted_settings(&member, node)
+            || node.may_vote() != member.is_manager()
+            || services.any(|service| service.is_pinned_to(&node.id))
+    };
+    plan.operation(address).is_some()
+        || plan.is_outdated(&member)
+        || member
+            .observed
+            .live()
+            .any(|machine| facts.state.guard.kept.contains_key(&machine.id))
+        || member.observed.nodes.iter().copied().any(differs)
+}
