@@ -36,7 +36,7 @@ pub(crate) struct Replace {
 
     /// If the member's volume is lost or unusable, give it an empty one. A healthy member keeps its
     /// volume
-    #[arg(long, group = "part", conflicts_with_all = ["allow_outage", "allow_data_loss"])]
+    #[arg(long, group = "part", conflicts_with = "allow_outage")]
     new_volume: bool,
 
     /// If the member cannot rejoin the Swarm, let it join as a new node; only the Swarm state on its
@@ -120,13 +120,31 @@ impl Replace {
                 "gets an empty volume if its own is lost or unusable",
             ),
         };
-        approved.push(address);
+        approved.push(address.clone());
+        let order = Order::NewVolume(address);
+        let mut consent = None;
+        if self.new_volume {
+            match operator.review_order(&order).await {
+                Ok(review) => {
+                    if review.forecast.losses().next().is_some() {
+                        crate::output::plan::write_review(&review, console.out())?;
+                    }
+                    consent = self.change.consent.check(&review, console)?;
+                }
+                // A recovery needs this approval before an upgrade, too. The member is held anyway.
+                Err(_) if self.change.consent.allow_data_loss.is_empty() => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
         let effect = format!("{} {effect}", self.address);
         if self.change.consent.dry_run {
             return console.print(&effect).map(|()| Exit::Success);
         }
         confirm::confirm(console, &format!("{effect}."), self.change.consent.yes)?;
-        let changed = operator.resume(None, &approval).await?;
+        let changed = match consent.filter(|consent| !consent.is_empty()) {
+            Some(consent) => operator.order(&order, &consent).await?,
+            None => operator.resume(None, &approval).await?,
+        };
         self.change
             .finish(&effect, operator, &changed, console)
             .await

@@ -74,6 +74,8 @@ impl Restore {
                 console.out(),
                 "Services, secrets and configs return to that time. Services that were created later are stopped.\n\
              All tasks that are newer than the backup stop at once, also those of unchanged services; Docker starts others.\n\
+             The backup has no data of services. A member that has lost such data takes no task until you decide [KIT7110].\n\
+             Kit no longer knows of a worker that got another disk after the backup: that one takes tasks.\n\
              {} starts the Swarm. The other managers, and workers that joined later, join as new nodes.",
                 origin.member.current(&spec.moves)
             )?;

@@ -11,12 +11,23 @@ use crate::{Console, Exit, Failure};
 #[derive(Args)]
 #[command(after_help = "Examples:
   kitc resume                end the pause of the cluster
-  kitc resume workers.3      retry one node after repeated failures")]
+  kitc resume workers.3      retry one node after repeated failures
+  kitc resume db.d1 --restored shop_db
+                             let a member that had lost its disk take tasks again")]
 pub(crate) struct Resume {
     /// Paused member, or machine to retry after repeated failures, such as workers.3; a pause of the
     /// cluster continues
     #[arg(value_name = "ADDRESS")]
     member: Option<Address>,
+
+    /// Confirm that you have restored the data of these services on a member that had lost its disk
+    #[arg(
+        long,
+        value_name = "SERVICE,...",
+        value_delimiter = ',',
+        requires = "member"
+    )]
+    restored: Vec<String>,
 
     #[command(flatten)]
     cluster: ClusterOfCommand,
@@ -27,6 +38,19 @@ impl Resume {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.announced(console).await?;
         console.moves = operator.moves().await;
+        if let Some(member) = self.member.as_ref().filter(|_| !self.restored.is_empty()) {
+            let first = member.first(&console.moves);
+            let (changed, left) = operator.confirm_restored(&first, &self.restored).await?;
+            console.print(&match left.is_empty() {
+                true => {
+                    format!("{member} waits for no more data. A task that runs on another node stays there")
+                }
+                false => format!("{member} still waits for the data of {}", left.join(", ")),
+            })?;
+            notices::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), console)
+                .await?;
+            return Ok(Exit::Success);
+        }
         let what = kit_planner::Resume {
             address: self.member.map(|address| address.first(&console.moves)),
             ..kit_planner::Resume::default()

@@ -229,6 +229,9 @@ impl<'a> Page<'a> {
                     DataOutcome::LostInFailure => {
                         "LOST. After a node had failed, no task could read it [KIT7096]"
                     }
+                    DataOutcome::LostWithVolume => {
+                        "LOST with its disk. The member took no task until the simulated operator gave it up [KIT7110]"
+                    }
                     DataOutcome::NeedsConsent => {
                         "LOST. Kit waited until the simulated operator gave it up [KIT7096]"
                     }

@@ -32,6 +32,7 @@ struct Recorder {
 fn granted() -> Answer {
     Answer::Granted(JoinGrant {
         data_path_ip: None,
+        drained: None,
         token: SecretText::new("SWMTKN-1-x-y".to_owned()),
         managers: vec![[10, 0, 0, 1].into()],
         ip: [127, 0, 0, 1].into(),

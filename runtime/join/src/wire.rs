@@ -160,6 +160,9 @@ pub struct JoinGrant {
     /// Its address for overlay networks, if the file sets one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_path_ip: Option<IpAddr>,
+    /// Set if services had data on the member's disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drained: Option<kit_model::JoinDrained>,
 }
 
 fn expose<S: Serializer>(text: &SecretText, out: S) -> Result<S::Ok, S::Error> {
@@ -255,6 +258,7 @@ mod tests {
         assert_eq!(read_request(&mut wire.as_slice()).await.unwrap(), request());
         let grant = JoinGrant {
             data_path_ip: None,
+            drained: None,
             token: SecretText::new("SWMTKN-1-x".to_owned()),
             managers: vec![[10, 0, 0, 1].into()],
             ip: [10, 0, 0, 2].into(),

@@ -16,6 +16,8 @@ pub type StepLog<'a> = &'a (dyn Fn(&str) + Send + Sync);
 pub struct NewHost {
     /// True if it is a node of the Swarm already, and stays that node.
     pub is_adopted: bool,
+    /// True if it is a member already, and was installed again.
+    pub is_reinstalled: bool,
     /// Description for a plan.
     pub what: String,
 }

@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
 use crate::{
-    Address, Batch, BootId, ClusterUid, Epoch, Generation, LastGood, MachineId, MaintenanceOrder,
-    NodeRole, Operation, OwnershipTags, Phase, Redemption, RevisionId, Scaling, ServiceGuard,
-    SkippedSlots, SnapshotId, StateVersion, Timestamp, Volume, VolumeId,
+    Address, Batch, BootId, ClusterUid, DiskRecord, Epoch, Generation, LastGood, MachineId,
+    MaintenanceOrder, NodeRole, Operation, OwnershipTags, Phase, Redemption, RevisionId, Scaling,
+    ServiceGuard, SkippedSlots, SnapshotId, StateVersion, Timestamp, Volume, VolumeId,
 };
 
 /// Format that controllers of this version write. They also read that of the version before.
@@ -20,6 +20,9 @@ pub const STATE_FORMAT: u32 = 18;
 /// Last format that changed existing fields of the cluster state. Later ones only add optional
 /// fields to it or to the standard library, so their state needs no conversion.
 pub const LAYOUT_FORMAT: u32 = 16;
+
+/// First format with [`ClusterState::disks`] and [`ClusterState::drains`].
+const DISKS_FORMAT: u32 = 18;
 
 /// First format whose controllers read encrypted configs.
 pub const SEALED_FORMAT: u32 = 14;
@@ -97,6 +100,9 @@ pub struct ClusterState {
     /// Record of the Swarm's services during an update.
     #[serde(default, skip_serializing_if = "ServiceGuard::is_empty")]
     pub guard: ServiceGuard,
+    /// Data on the volumes of members that are down, change or are held, by the volume's address.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub disks: BTreeMap<Address, DiskRecord>,
     /// Failed replacements in a row.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<Address, Failures>,
@@ -509,7 +515,10 @@ impl ClusterState {
             && self.batches.is_empty()
             && self.guard.is_empty()
             && self.voters.is_empty();
-        if is_idle {
+        // Operators write these. An older controller must report its age, and no damaged state.
+        if !self.disks.is_empty() || !self.drains.is_empty() {
+            self.format.max(DISKS_FORMAT)
+        } else if is_idle {
             self.format
         } else {
             self.format.max(LAYOUT_FORMAT)
@@ -523,7 +532,7 @@ impl ClusterState {
     pub fn to_bytes(&self) -> Result<Vec<u8>, StateError> {
         if self.format < self.written_format() {
             return Self {
-                format: LAYOUT_FORMAT,
+                format: self.written_format(),
                 ..self.clone()
             }
             .to_bytes();

@@ -489,6 +489,12 @@ pub enum Condition {
         machine: MachineId,
         owners: Vec<String>,
     },
+    /// A member is held, because it no longer has the disk with the data of these services.
+    #[display(
+        "its disk with the data of {} was lost or replaced, so its node takes no task",
+        owners.iter().format(", ")
+    )]
+    DataLost { owners: Vec<String> },
     /// A node keeps its tasks until this service has a [`crate::Pin`].
     #[display("{}", match is_updating {
         true => format!("waiting for the rollout of service {service}, which has data here"),
@@ -620,6 +626,7 @@ impl Condition {
             // The consent deletes data, so it is never a line to paste.
             Self::DataAtRisk { .. }
             | Self::DataKept { .. }
+            | Self::DataLost { .. }
             | Self::StoreLost
             | Self::NotServing { .. } => {
                 format!("kitc explain {}", self.code())
@@ -722,6 +729,7 @@ impl Condition {
             Self::ServiceHarmed(_) => ("KIT7092", NeedsAction),
             Self::ServiceWouldEnd { .. } => ("KIT7093", NeedsAction),
             Self::DataAtRisk { .. } | Self::DataKept { .. } => ("KIT7096", NeedsAction),
+            Self::DataLost { .. } => ("KIT7110", NeedsAction),
             Self::EnsembleMemberDown {
                 grace_left: None, ..
             } => ("KIT7058", Routine),

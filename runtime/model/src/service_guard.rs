@@ -81,6 +81,8 @@ pub enum LossKind {
     Deleted(MachineId),
     /// The disk stays, and the owner starts on another node.
     LeftBehind,
+    /// The member gets an empty or older volume, on which the owner starts.
+    Replaced,
 }
 
 /// Service that did not recover in time.
@@ -180,6 +182,10 @@ impl ClusterState {
             let machine = match kind {
                 LossKind::Deleted(machine) => Some(machine),
                 LossKind::LeftBehind => None,
+                LossKind::Replaced => {
+                    self.decide(address, owner);
+                    continue;
+                }
             };
             if self.guard.may_lose.len() < MAX_CONSENTS {
                 self.guard
@@ -200,6 +206,10 @@ impl ClusterState {
         match kind {
             LossKind::Deleted(machine) => self.guard.may_delete(owner, address, machine),
             LossKind::LeftBehind => self.guard.may_leave(owner, address),
+            LossKind::Replaced => self
+                .disks
+                .get(address)
+                .is_some_and(|record| record.decided.contains(owner)),
         }
     }
 }

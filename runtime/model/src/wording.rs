@@ -90,6 +90,9 @@ impl Condition {
             }
             Self::ServiceWouldEnd { .. } => "Change the service, or allow that",
             Self::DataAtRisk { .. } => "Move the data, or consent to its loss",
+            Self::DataLost { .. } => {
+                "Now is the moment to restore that data, or to consent to its loss"
+            }
             Self::DataKept { .. } => "Repair the machine, or save the data and consent to its loss",
             _ => "",
         };

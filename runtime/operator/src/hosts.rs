@@ -21,17 +21,19 @@ pub(crate) fn describe_host_problem(inventory: &Inventory, member: &Address) -> 
 
 impl Operator {
     /// Checks the new hosts of `spec`, and describes in `changes` what happens to them. Returns
-    /// warnings about their network.
+    /// warnings about their network, and the members whose hosts were installed again.
     pub(crate) async fn plan_hosts(
         &self,
         spec: &Spec,
         changes: &mut Vec<PlannedChange>,
-    ) -> Result<Vec<String>> {
+    ) -> Result<(Vec<String>, Vec<Address>)> {
         let Some(hosts) = self.provider().hosts() else {
-            return Ok(Vec::new());
+            return Ok(Default::default());
         };
         let plan = hosts.check_hosts(spec).await.map_err(host_refused)?;
+        let mut reinstalled = Vec::new();
         for (address, host) in plan.new {
+            reinstalled.extend(host.is_reinstalled.then(|| address.clone()));
             let change = if host.is_adopted {
                 ChangeKind::Adopt
             } else {
@@ -49,7 +51,7 @@ impl Operator {
                 },
             );
         }
-        Ok(plan.warnings)
+        Ok((plan.warnings, reinstalled))
     }
 
     /// Installs Kit on the new hosts of `spec`.

@@ -250,7 +250,7 @@ impl Operator {
         let inventory = view.require_inventory()?;
         if !kit_planner::is_formed(inventory) {
             let plan = DryRun::of_creation(&new.spec, view.cluster_claim.as_ref(), inventory);
-            return Ok(self.finish_plan(plan, &new.spec).await);
+            return Ok(self.finish_plan(plan, &new.spec, Some(&view)).await);
         }
         let Some((state, committed)) = view.state().zip(view.committed()) else {
             return Err(match view.via {
@@ -316,12 +316,17 @@ impl Operator {
         {
             plan.values = changed_values(&before, new);
         }
-        Ok(self.finish_plan(plan, &new.spec).await)
+        Ok(self.finish_plan(plan, &new.spec, Some(&view)).await)
     }
 
     /// Refuses a plan with machines that the provider cannot create, or with hosts that cannot
     /// join. Returns it with the addresses of the file.
-    async fn finish_plan(&self, mut plan: DryRun, spec: &Spec) -> DryRun {
+    async fn finish_plan(
+        &self,
+        mut plan: DryRun,
+        spec: &Spec,
+        view: Option<&ClusterView>,
+    ) -> DryRun {
         if plan.refused.is_none() {
             if !plan.formed {
                 plan.warnings
@@ -333,7 +338,12 @@ impl Operator {
                 self.plan_hosts(spec, &mut plan.changes).await
             };
             match checks.await {
-                Ok(warnings) => plan.warnings.extend(warnings),
+                Ok((warnings, reinstalled)) => {
+                    plan.warnings.extend(warnings);
+                    if let Some(view) = view {
+                        plan.review.add_reinstalled(view, reinstalled);
+                    }
+                }
                 Err(error) => plan.refused = Some(error),
             }
         }
@@ -391,7 +401,7 @@ impl Operator {
             last.destroying = false;
             plan.refused = state_after_commit(&last, &committed, spec).err();
         }
-        Ok(self.finish_plan(plan, spec).await)
+        Ok(self.finish_plan(plan, spec, None).await)
     }
 
     /// Checks that the provider can create the new machines of a revision, such as that their image
@@ -473,7 +483,7 @@ impl Operator {
         // The forecast names all of them, and the flags.
         plan.blocked.retain(|blocked| match blocked.reason {
             Condition::ServiceWouldEnd { .. } => review.forecast.outages().next().is_none(),
-            Condition::DataAtRisk { .. } => false,
+            Condition::DataAtRisk { .. } | Condition::DataLost { .. } => false,
             _ => true,
         });
         let mut planned = changes_under(&next).with_plan(plan, view.wording);

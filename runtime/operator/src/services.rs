@@ -2,6 +2,7 @@
 
 pub(crate) mod data_risks;
 mod drain;
+mod held;
 
 use itertools::Itertools as _;
 use kit_model::{

@@ -274,6 +274,7 @@ impl Operator {
             .warnings
             .extend(spec.and_then(|spec| warnings::key_warning(spec, &report.members)));
         report.data_at_risk = view.data_risks();
+        report.conditions.extend(view.lost_disks());
         report.conditions.extend(view.services_without_node());
         report.check_facts();
         // Simulated machines run no keepalived.

@@ -1,8 +1,8 @@
 //! Facts about one observation. The gate and the life cycle read no clock: they ask here whether a
 //! limit is over, and get the rest of it only for their conditions.
 
-mod data;
 pub(crate) mod capacity;
+mod data;
 pub(crate) mod groups;
 pub(crate) mod member;
 pub(crate) mod services;

@@ -53,7 +53,8 @@ pub use operator::change::{
     pause_member, resume, rollback_target,
 };
 pub use operator::restore::{
-    RESTORE_PAUSE, begin_restore, finish_restore, machines_outside, restore_generation,
+    RESTORE_PAUSE, begin_restore, finish_restore, hold_restored_manager, machines_outside,
+    restore_generation,
 };
 pub use operator::{
     ForceNewCluster, OperatorPlanner, TeardownPlan, allow_rejoin, force_new_cluster,

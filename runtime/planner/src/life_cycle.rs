@@ -20,6 +20,7 @@ mod data_volume;
 pub(crate) mod demote;
 pub(crate) mod drain;
 pub(crate) mod ensemble;
+pub(crate) mod hold;
 mod host;
 pub(crate) mod join;
 pub(crate) mod load_balancer;

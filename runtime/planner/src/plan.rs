@@ -15,7 +15,7 @@ use crate::facts::Facts;
 use crate::life_cycle::demote::{demote_stale_voter, record_voters};
 use crate::life_cycle::drain::restore_services;
 use crate::life_cycle::load_balancer::update_targets;
-use crate::life_cycle::pin::update_pins;
+use crate::life_cycle::pin::{pin_to_held_members, update_pins};
 use crate::life_cycle::plan_member;
 use crate::life_cycle::reboot::confirm_reboots;
 use crate::life_cycle::surplus::discard_unfinished_machines;
@@ -24,8 +24,9 @@ use crate::life_cycle::traffic::plan_traffic;
 use crate::life_cycle::wave::continue_removed_waves;
 use crate::observation::members::{ObservedState, Specs};
 use crate::proposals::autoscale::scale_for_tasks;
-use crate::proposals::ensemble::plan_ensemble;
 use crate::proposals::consents::end_consents;
+use crate::proposals::disks::{hold_blank_nodes, record_disks};
+use crate::proposals::ensemble::plan_ensemble;
 use crate::proposals::groups::{
     has_new_slots, repair_and_update_slots, repair_members, update_managers, update_members,
     update_slots_and_kept_machines,
@@ -143,6 +144,7 @@ pub(crate) fn plan_observed(
 /// Updates the records of all members, and plans the next steps of the managers.
 fn plan_managers(plan: &mut PlanBuilder<'_>) {
     // The records come first, because they decide which steps are allowed.
+    hold_blank_nodes(plan);
     count_refused_requests(plan);
     confirm_reboots(plan);
     reset_old_failures(plan);
@@ -192,6 +194,7 @@ fn plan_workers(plan: &mut PlanBuilder<'_>) {
     take_snapshots(plan);
     discard_unfinished_machines(plan);
     restore_services(plan);
+    pin_to_held_members(plan);
     update_pins(plan);
     finish_updates(plan);
     finish_waves(plan);
@@ -225,6 +228,7 @@ fn demote_stale_voters(plan: &mut PlanBuilder<'_>) {
 
 fn finish(mut plan: PlanBuilder<'_>) -> Plan {
     record_voters(&mut plan);
+    record_disks(&mut plan);
     let traffic = plan_traffic(&plan);
     plan.build(traffic)
 }

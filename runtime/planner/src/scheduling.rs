@@ -4,3 +4,4 @@ pub(crate) mod budget;
 pub(crate) mod data;
 pub(crate) mod packing;
 pub(crate) mod placement;
+pub(crate) mod volumes;

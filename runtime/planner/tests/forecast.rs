@@ -356,3 +356,24 @@ fn forecast_names_no_wait_for_new_members_or_for_their_order() {
         assert_eq!(lines_of(&cluster(change), None), [""; 0]);
     }
 }
+
+#[test]
+fn snapshot_names_the_data_on_the_volume_whatever_other_nodes_report() {
+    let mut cluster = cluster(
+        "approve restore managers.m2 snap-1; swarm-service db 1 volume=db running@managers.m2",
+    );
+    let elsewhere = NodeContents {
+        volumes: vec![("db".into(), None)],
+        ..NodeContents::default()
+    };
+    cluster
+        .swarm
+        .add_contents([("n-w1".into(), elsewhere)].into());
+    let lines = lines_of(&cluster, None).join("\n");
+    assert!(
+        lines.contains("db LOSES volume db on managers.m2"),
+        "{lines}"
+    );
+    assert!(lines.contains("No task starts on managers.m2"), "{lines}");
+    assert!(!lines.contains("kept for"), "{lines}");
+}

@@ -179,6 +179,8 @@ pub enum DataOutcome {
     LostInFailure,
     /// Kit has held a change or a repair, until the simulated operator gave the data up.
     NeedsConsent,
+    /// A member has lost its volume, and took no task until the simulated operator gave the data up.
+    LostWithVolume,
 }
 
 /// Returns the services of `--deploy-data`: one for each kind of disk, and one with two copies.

@@ -278,7 +278,17 @@ impl Engine {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Value, EngineError> {
-        let version = self.negotiate_version(CALL_TIMEOUT).await?;
+        self.send_json_within(CALL_TIMEOUT, path, body).await
+    }
+
+    /// [`Self::send_json`] with another time limit.
+    pub(crate) async fn send_json_within(
+        &self,
+        time_limit: Duration,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, EngineError> {
+        let version = self.negotiate_version(time_limit).await?;
         let exchange = async {
             let url = DockerApiVersion::set_in_url(Some(version), &format!("http://docker{path}"));
             let request = Request::builder()
@@ -304,7 +314,7 @@ impl Engine {
             };
             Ok::<_, AnyError>((status, answer))
         };
-        self.in_time(CALL_TIMEOUT, async {
+        self.in_time(time_limit, async {
             match exchange.await {
                 Ok((status, answer)) if status.is_success() => Ok(answer),
                 Ok((status, answer)) => Err(EngineError::Refused {

@@ -136,6 +136,17 @@ impl ManagerEngine {
         .await
     }
 
+    /// Drains a node without a lease. Only for a Swarm in which no controller runs yet.
+    ///
+    /// # Errors
+    /// If the Swarm does not answer, or the node has changed since it was listed.
+    pub async fn drain_node(&self, node: &Node) -> Result<(), SwarmError> {
+        control::edit_node(&self.engine, node, |spec| {
+            spec["Availability"] = json!("drain")
+        })
+        .await
+    }
+
     /// Deletes the cluster's configs, and Kit's labels of all nodes. A node that Kit has drained
     /// gets its availability back. Only for a Swarm that Kit no longer manages. May be repeated.
     ///

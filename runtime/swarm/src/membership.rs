@@ -230,7 +230,7 @@ impl Engine {
             .await
     }
 
-    /// Joins the Swarm of one of `managers`.
+    /// Joins the Swarm of one of `managers`. A node that `is_drained` never gets a task before that ends.
     ///
     /// # Errors
     /// If Docker does not answer or is in a Swarm already, or the managers refuse.
@@ -239,6 +239,7 @@ impl Engine {
         token: &SecretText,
         managers: &[IpAddr],
         addresses: NodeAddresses,
+        is_drained: bool,
     ) -> Result<(), EngineError> {
         let managers = managers
             .iter()
@@ -250,10 +251,12 @@ impl Engine {
             remote_addrs: Some(managers.collect()),
             join_token: Some(token.expose().to_owned()),
         };
-        self.send_request(JOIN_TIMEOUT, async |docker| {
-            docker.join_swarm(request).await
-        })
-        .await
+        // `docker swarm join --availability` sends this field, which the API's schema lacks.
+        let mut request = serde_json::json!(request);
+        request["Availability"] = if is_drained { "drain" } else { "active" }.into();
+        self.send_json_within(JOIN_TIMEOUT, "/swarm/join", Some(&request))
+            .await
+            .map(drop)
     }
 }
 
@@ -378,12 +381,13 @@ mod tests {
         let managers = [[10, 0, 0, 1].into(), [10, 0, 0, 2].into()];
         let token = SecretText::new("SWMTKN-m".to_owned());
         fake.engine
-            .join_swarm(&token, &managers, ADDRESSES)
+            .join_swarm(&token, &managers, ADDRESSES, true)
             .await
             .unwrap();
         let asked = fake.asked();
         for part in [
             "/swarm/join",
+            r#""Availability":"drain""#,
             "10.0.0.1:2377",
             "10.0.0.2:2377",
             r#""AdvertiseAddr":"10.0.0.3""#,

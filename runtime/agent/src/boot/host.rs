@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::engine_startup::{INFO_TIMEOUT, is_machine_of};
 use super::last_boot::last_boot;
-use super::state_volume::{RECORD, StateVolume};
+use super::state_volume::{RECORD, RETIRED_RECORD, StateVolume};
 use super::{BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_unit, maintenance, secrets, setup};
 use crate::daemons::facts;
 use crate::error::BootError;
@@ -102,7 +102,10 @@ impl Installation<'_> {
             let aside = swarm.with_extension(format!("retired-{}", now.as_millis()));
             fs::rename(&swarm, aside).map_err(PathError::at(&swarm))?;
         }
-        Ok(atomic_file::remove(&self.paths.state.join(RECORD))?)
+        let record = self.paths.state.join(RECORD);
+        let retired = self.paths.state.join(RETIRED_RECORD);
+        atomic_file::if_exists(fs::rename(&record, retired)).map_err(PathError::at(&record))?;
+        Ok(())
     }
 
     /// Returns the record for the node on the disk, if that is not the recorded one.

@@ -842,11 +842,13 @@ impl Machine<'_> {
             ip: welcome.ip,
             data_path_ip: welcome.data_path_ip,
         };
+        let is_blank = self.state_volume.is_blank();
+        let is_drained = welcome.drained.is_some_and(|order| order.applies(is_blank));
         // Docker continues to join, even after a timeout of this request.
         Ok(
             match self
                 .engine
-                .join_swarm(&welcome.token, &welcome.managers, addresses)
+                .join_swarm(&welcome.token, &welcome.managers, addresses, is_drained)
                 .await
             {
                 Ok(()) => {

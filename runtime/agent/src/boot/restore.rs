@@ -4,7 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kit_graph::ClusterKey;
-use kit_model::{BootDocument, CommitResult, NodeRole, StateStore as _, StoreError};
+use kit_model::{
+    BootDocument, CommitResult, NodeRole, StateStore as _, StoreError, SwarmControl as _,
+};
 use kit_planner::{BootRefusal, BootStep, VolumeRecord, begin_restore, boot};
 use kit_swarm::{Backup, BackupError, Engine, ManagerEngine};
 use kit_system::atomic_file;
@@ -180,10 +182,21 @@ impl Machine<'_> {
             let why = format!("Swarm {swarm} does not have the state of the backup");
             return Err(StoreError::Corrupt(why).into());
         };
+        let mut paused = begin_restore(&state.value, self.document.generation);
+        // This node does not join, so the drain comes first: Docker restarts a task after 5 s.
+        if self.state_volume.is_blank() {
+            let swarm = manager.nodes_with_tasks().await;
+            let swarm = swarm.map_err(|error| StoreError::Unavailable(error.to_string()))?;
+            if let Some(node) =
+                kit_planner::hold_restored_manager(&mut paused, &swarm, &self.document.address)
+            {
+                let drained = manager.drain_node(node).await;
+                drained.map_err(|error| StoreError::Unavailable(error.to_string()))?;
+            }
+        }
         // Tokens that were rotated since the backup are valid again.
         let roles = [NodeRole::Manager, NodeRole::Worker].into();
         self.engine.rotate_join_tokens(&roles).await?;
-        let paused = begin_restore(&state.value, self.document.generation);
         let why = match manager.update_state(state.version, &paused).await {
             CommitResult::Committed(_) => return Ok(()),
             CommitResult::Stale => "another process changed the cluster state".to_owned(),

@@ -20,6 +20,12 @@ pub(crate) const RECORD: &str = "kit/volume.json";
 /// Maximum size of this file, in bytes. It has three names.
 const MAX_RECORD_BYTES: usize = 16 << 10;
 
+/// File that a volume has from its first record until its first node.
+const BLANK: &str = "kit/blank";
+
+/// The record of a host after Kit has moved its Swarm state aside. All other data stays in use.
+pub(super) const RETIRED_RECORD: &str = "kit/volume.retired.json";
+
 /// Names that an empty volume may have: that of a new file system, and Kit's own.
 const NOTHING: [&str; 2] = ["lost+found", "kit"];
 
@@ -71,11 +77,24 @@ impl StateVolume {
         self.record().is_ok_and(|record| record.is_some_and(is_own))
     }
 
+    /// True if no node of the member has run on this volume, so that it has no data of services.
+    pub(super) fn is_blank(&self) -> bool {
+        self.state.join(BLANK).exists()
+    }
+
     /// Writes the volume's member. Returns false if it is up to date.
     pub(crate) fn write(&self, record: &VolumeRecord) -> Result<bool, BootError> {
         let path = self.state.join(RECORD);
 
-        if self.record().at_path(&path)?.as_ref() == Some(record) {
+        let (former, blank) = (self.record().at_path(&path)?, self.state.join(BLANK));
+        if record.node.is_some() {
+            if_exists(fs::remove_file(&blank)).at_path(&blank)?;
+        } else if former.is_none() && !self.state.join(RETIRED_RECORD).exists() {
+            atomic_file::create_parent(&blank)
+                .and_then(|()| atomic_file::replace(&blank, b""))
+                .at_path(&blank)?;
+        }
+        if former.as_ref() == Some(record) {
             return Ok(false);
         }
         let bytes = serde_json::to_vec(record).at_path(&path)?;
@@ -157,6 +176,27 @@ mod tests {
             state_volume.observe().unwrap().record,
             FoundRecord::Unreadable(_)
         ));
+    }
+
+    #[test]
+    fn volume_is_blank_only_until_its_first_node() {
+        let directory = tempfile::tempdir().unwrap();
+        let state_volume = StateVolume::at(directory.path());
+        for (node, is_blank) in [
+            (None, true),
+            (None, true),
+            (Some("n"), false),
+            (None, false),
+        ] {
+            let record = VolumeRecord {
+                uid: "u".into(),
+                address: "db.d1".into(),
+                node: node.map(Into::into),
+                discarded_by: None,
+            };
+            state_volume.discard_swarm(&record).unwrap();
+            assert_eq!(state_volume.is_blank(), is_blank);
+        }
     }
 
     #[test]

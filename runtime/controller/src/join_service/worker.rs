@@ -54,7 +54,7 @@ pub(crate) struct QueuedRequest {
 
 enum RequestResult {
     /// The machine may join, once the cluster state is written.
-    Redeemed(NodeRole),
+    Redeemed(NodeRole, Option<kit_model::JoinDrained>),
     /// The machine gets the secrets that its `setup` reads in this revision.
     Secrets(Arc<Spec>),
     Refused(TicketRejected),
@@ -434,7 +434,9 @@ impl JoinService {
                         after = *journal;
                     }
                     found.push(match one.purpose {
-                        JoinPurpose::ToJoin => RequestResult::Redeemed(redeemed.role),
+                        JoinPurpose::ToJoin => {
+                            RequestResult::Redeemed(redeemed.role, after.join_drained(&one.address))
+                        }
                         JoinPurpose::Secrets => RequestResult::Secrets(Arc::clone(&spec)),
                     });
                 }
@@ -461,7 +463,7 @@ impl JoinService {
                 self.emit(Level::Info, "secrets", Some(address), what);
                 Answer::Secrets { secrets }
             }
-            RequestResult::Redeemed(role) => {
+            RequestResult::Redeemed(role, drained) => {
                 let token = self.tokens.token(role).await?;
                 let role = name_of(&role);
                 let what = format!(
@@ -476,6 +478,7 @@ impl JoinService {
                     managers: managers.unique().collect(),
                     ip,
                     data_path_ip: self.spec().data_path_ip(address),
+                    drained,
                 })
             }
         })

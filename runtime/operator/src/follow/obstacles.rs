@@ -167,7 +167,7 @@ pub(super) fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> 
 }
 
 pub(super) fn check_services_have_nodes(view: &ClusterView) -> Result<()> {
-    let conditions = view.services_without_node();
+    let conditions = [view.lost_disks(), view.services_without_node()].concat();
     let Some(command) = conditions
         .first()
         .and_then(|condition| condition.command.as_ref())

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use itertools::Itertools as _;
-use kit_model::{ClusterState, Consent, DataLoss};
-use kit_planner::{DataEffect, Forecast, ManualDrain, Specs, choose_slots, forecast};
+use kit_model::{Address, Approval, ClusterState, Consent, DataLoss};
+use kit_planner::{DataEffect, DataFate, Forecast, ManualDrain, Specs, choose_slots, forecast};
 use kit_system::{OperatorError, codes};
 use serde::Serialize;
 
@@ -28,6 +28,26 @@ pub struct Review {
 }
 
 impl Review {
+    /// Adds the data that these hosts had before they were installed again.
+    pub(crate) fn add_reinstalled(&mut self, view: &ClusterView, hosts: Vec<Address>) {
+        let state = view.state().filter(|_| !hosts.is_empty());
+        let (Some(state), Ok(inventory), Ok(swarm)) = (state, &view.inventory, &view.swarm) else {
+            return;
+        };
+        let mut next = state.clone();
+        for host in hosts {
+            next.reopen_decisions(&host);
+            next.approvals.insert(Approval::ReplaceVolume(host));
+        }
+        for effect in forecast(&view.specs, inventory, swarm, &next, None).data {
+            if effect.fate == DataFate::Replaced && !self.forecast.data.contains(&effect) {
+                self.shown.extend(effect.loss());
+                self.forecast.data.push(effect);
+            }
+        }
+        self.forecast.data.sort();
+    }
+
     /// Returns the part of `given` that the forecast has a use for.
     ///
     /// # Errors
@@ -88,7 +108,9 @@ impl Operator {
         for effect @ DataEffect { owner, .. } in &forecast.data {
             let Some(loss) = effect.loss() else { continue };
             let is_earlier = earlier.data.contains(effect);
-            if is_earlier && !state.allows(&loss) {
+            if effect.fate == DataFate::Replaced {
+                // The member is held instead, so that the operator can restore the data.
+            } else if is_earlier && !state.allows(&loss) {
                 review.on_hold_for.insert(owner.clone());
             } else if !is_earlier || !next.allows(&loss) {
                 review.needs_consent.data_loss.insert(owner.clone());

@@ -39,7 +39,7 @@ impl DataRisk {
             "service"
         };
         let harm = match fate {
-            DataFate::Deleted => "which is deleted with the machine",
+            DataFate::Deleted | DataFate::Replaced => "which is deleted with the machine",
             DataFate::LeftBehind | DataFate::Kept => {
                 "and starts empty on another node after a failure"
             }

@@ -178,6 +178,11 @@ impl Operator {
                 address: address.clone(),
             })
         })?;
+        if state.is_held(address) {
+            return Err(cannot(
+                "it has lost a disk with data, and stays drained; see `kitc explain KIT7110`",
+            ));
+        }
         if state.intent(address).is_some() {
             return Err(cannot(
                 "Kit is creating, updating or repairing it; try again when it is ready",

@@ -13,6 +13,8 @@ pub enum Order {
     Replace(Address, Option<VolumeSource>),
     /// Work for each host of these groups or members. `None` cancels their orders.
     Reboot(Vec<Address>, Option<Maintenance>),
+    /// An empty volume for a member, if its own is lost or unusable.
+    NewVolume(Address),
     /// Nothing new: the changes that are on hold.
     Continue,
 }
@@ -27,6 +29,13 @@ impl Order {
                 targets.iter().try_fold(state.clone(), |state, target| {
                     kit_planner::order_maintenance(&state, spec, target, *work)
                 })
+            }
+            Self::NewVolume(address) => {
+                let approval = kit_planner::Resume {
+                    replace_volumes: vec![address.clone()],
+                    ..Default::default()
+                };
+                kit_planner::resume(state, spec, &approval)
             }
             Self::Continue => Ok(state.clone()),
         }

@@ -209,8 +209,11 @@ impl ClusterView {
         };
         let mut conditions = Conditions::new();
         for BlockedCondition { address, reason } in &outlook.conditions {
-            // The cluster state has a stop, also if the plan of the leader is not known here.
-            if !matches!(reason, Condition::ServiceHarmed(_)) {
+            // The cluster state has these, also if the plan of the leader is not known here.
+            if !matches!(
+                reason,
+                Condition::ServiceHarmed(_) | Condition::DataLost { .. }
+            ) {
                 conditions
                     .entry(address.clone())
                     .or_default()

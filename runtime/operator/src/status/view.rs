@@ -63,7 +63,7 @@ impl ClusterView {
     }
 
     /// Returns the cluster state, or that in the cache if no manager answers.
-    pub(super) fn last_state(&self) -> Option<&ClusterState> {
+    pub(crate) fn last_state(&self) -> Option<&ClusterState> {
         self.state().or_else(|| Some(&self.cached.as_ref()?.0))
     }
 

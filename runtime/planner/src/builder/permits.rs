@@ -195,6 +195,31 @@ impl<'s> PlanBuilder<'s> {
         self.push(address, set_availability(node, availability), why)
     }
 
+    /// Drains the node of a held member. No rule may delay that: its tasks would write to the wrong
+    /// disk.
+    pub(crate) fn drain_held(&mut self, address: &Address, node: &Node) -> StepResult {
+        assert!(self.next_state.is_held(address), "{address} is not held");
+        self.start_repair(address)?;
+        self.push(
+            address,
+            set_availability(node, Availability::Drain),
+            "it has lost a disk with data",
+        )
+    }
+
+    /// Sets the labels of a drained node, which has no task to lose.
+    pub(crate) fn label_drained(
+        &mut self,
+        address: &Address,
+        node: &Node,
+        labels: BTreeMap<String, String>,
+        why: &str,
+    ) -> StepResult {
+        assert_eq!(node.availability, Availability::Drain, "it needs a permit");
+        self.start_repair(address)?;
+        self.push(address, set_labels(node, labels), why)
+    }
+
     /// Records the member or slot of a node in the Swarm. Its other labels stay.
     pub(crate) fn record_node(&mut self, address: &Address, node: &Node) -> StepResult {
         let mut labels = BTreeMap::clone(&node.labels);

@@ -16,6 +16,7 @@ use crate::gate::{Cause, Disruption, Harm};
 use crate::life_cycle::batch::{check_surplus, reproduces_batch};
 use crate::life_cycle::capacity::{reservation_fits, try_other_type};
 use crate::life_cycle::data_volume::prepare_data_volume;
+use crate::life_cycle::hold::drain_before_return;
 use crate::life_cycle::maintenance::with_maintenance;
 use crate::life_cycle::terminate::terminate;
 use crate::life_cycle::undo::give_up_after_failures;
@@ -178,6 +179,9 @@ fn create_machine<'s>(
         .and_then(|member| member.data_volume())
         && prepare_data_volume(plan, context, &volume, operation)?.is_sent()
     {
+        return Ok(());
+    }
+    if drain_before_return(plan, context)?.is_sent() {
         return Ok(());
     }
     let token = Token::of_generation(&facts.state.uid, address, operation.generation);

@@ -2,7 +2,7 @@
 
 use kit_model::{
     Action, Address, Approval, Availability, Condition, Machine, MachineState, Node, NodeState,
-    Operation, OperationKind, Spec,
+    Operation, OperationKind, Spec, Workload,
 };
 
 use crate::builder::PlanBuilder;
@@ -307,6 +307,10 @@ pub(crate) fn remove_node(
     node: &Node,
     why: String,
 ) -> StepResult {
+    if plan.facts.spec.has_volume(address) && plan.facts.swarm.workload == Workload::NotRead {
+        // Its tasks tell which services have data on the member's volume.
+        plan.facts.services()?;
+    }
     let force = node.state != NodeState::Down && plan.facts.has_ended(node);
     if node.is_ready() && !force {
         return Err(Condition::NodeStillReady {

@@ -6,6 +6,7 @@ use crate::builder::PlanBuilder;
 use crate::facts::member::MemberContext;
 use crate::gate::{Cause, Disruption, Harm, Permit};
 use crate::life_cycle::drain::pause_for_moves;
+use crate::life_cycle::hold::continue_hold;
 use crate::life_cycle::pin::pin_services;
 use crate::life_cycle::tasks::wait_for_services;
 use crate::life_cycle::undo;
@@ -20,6 +21,9 @@ pub(super) fn change_node<'s>(
     node: &'s Node,
 ) -> StepResult<Progress> {
     let (facts, address) = (plan.facts, &member.address);
+    if plan.next_state.is_held(address) {
+        return continue_hold(plan, member, node);
+    }
     if facts.has_wanted_settings(member, node) {
         return Ok(Progress::Done);
     }
@@ -64,8 +68,7 @@ fn admit<'m, 's>(
         .admit(Disruption::new(harm, Cause::Update, member).of_node(node))?;
     if facts.evicts_tasks(member, node) {
         let is_evicted = |service: &SwarmService| {
-            facts.evicts(member, node, service)
-                && !facts.may_leave(service, node)
+            facts.evicts(member, node, service) && !facts.may_leave(service, node)
         };
         pin_services(plan, &member.address, node, is_evicted)?;
     }

@@ -8,13 +8,15 @@
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, Availability, Condition, Generation, Node, NodeId, Pin, ServiceChange, SwarmService,
+    Address, Availability, Condition, Generation, Node, NodeId, Pin, ServiceChange, ServiceMode,
+    SwarmService,
 };
 
 use crate::builder::PlanBuilder;
 use crate::facts::Facts;
 use crate::gate::ServiceEdit;
 use crate::life_cycle::drain::edit_service;
+use crate::observation::saturating_count;
 use crate::scheduling::placement::{
     lacks_placed_tasks, may_stay, needs_pin, pin_in_place, runs_with_data_on,
 };
@@ -80,6 +82,71 @@ fn send_pin<'s>(
     pin: Pin,
 ) {
     edit_service(plan, edit, service, ServiceChange::Pin(pin), WHY_PINNED);
+}
+
+/// Pins the services that wait for a member with a lost disk. Otherwise their tasks would start empty
+/// on the first other node that fits them, such as one that autoscaling adds.
+pub(crate) fn pin_to_held_members(plan: &mut PlanBuilder<'_>) {
+    let facts = plan.facts;
+    for service in facts.swarm.workload.services() {
+        if service.has_data()
+            && lacks_placed_tasks(service)
+            && service.pin.is_none()
+            && !service.is_updating
+            && service.hazard.is_none()
+            && let Some(pin) = pin_for_lost_disks(facts, service)
+        {
+            send_pin(plan, ServiceEdit::Pin, service, pin);
+        }
+    }
+}
+
+/// Returns the pin to the nodes of its tasks and of its lost disks. `None` if it has lost none, or
+/// if a task may be waiting for another node with its data.
+fn pin_for_lost_disks(facts: &Facts<'_>, service: &SwarmService) -> Option<Pin> {
+    let ServiceMode::Replicated(replicas) = service.mode else {
+        return None;
+    };
+    let mut homes = facts
+        .state
+        .disks
+        .iter()
+        .filter(|(_, record)| {
+            let owners = record.undecided(&facts.swarm.workload);
+            owners.is_some_and(|owners| owners.contains(&service.name))
+        })
+        .peekable();
+    homes.peek()?;
+    let mut pin = pin_in_place(service, facts.swarm, Generation(0));
+    for (volume, record) in homes {
+        let member = volume.owner().unwrap_or_else(|| volume.clone());
+        let is_gone = facts.inventory.complete && facts.observed.member(volume).volume().is_none();
+        let node = facts
+            .swarm
+            .nodes_of(&member)
+            .max_by_key(|node| node.is_ready())?;
+        if !(record.is_lost || is_gone) || !may_stay(service, node, facts.spec) {
+            return None;
+        }
+        pin.nodes.insert(member.clone(), node.id.clone());
+    }
+    let nodes = saturating_count(pin.nodes.len());
+    pin.max_per_node = (nodes > 1).then_some(1);
+    pin.most_per_node = service
+        .max_per_node
+        .unwrap_or(pin.most_per_node.max(replicas.div_ceil(nodes)));
+    let mut copies = service
+        .used_nodes
+        .iter()
+        .filter_map(|node| facts.swarm.node(node));
+    let is_pinned = |node: &Node| {
+        service.has_task_on(&node.id)
+            || node
+                .address
+                .iter()
+                .any(|member| pin.nodes.contains_key(member))
+    };
+    (nodes <= replicas && copies.all(is_pinned)).then_some(pin)
 }
 
 /// Pins the services of the members that an update has yet to reach, and removes the pins that are

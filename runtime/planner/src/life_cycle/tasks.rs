@@ -64,6 +64,8 @@ pub(super) fn check_tasks_returned<'s>(
 ) -> StepResult {
     if !matches!(member.group.role, Role::Manager | Role::Worker)
         || plan.gate().check_not_stopped().is_err()
+        // Its tasks wait for an operator.
+        || plan.next_state.is_held(&member.address)
     {
         return Ok(());
     }

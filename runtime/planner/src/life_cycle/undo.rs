@@ -141,7 +141,7 @@ pub(super) fn restore_availability<'s>(
     let former = plan
         .operation(address)
         .and_then(|operation| operation.availability);
-    if former.is_none_or(|former| former == node.availability) {
+    if former.is_none_or(|former| former == node.availability) || plan.next_state.is_held(address) {
         return Ok(Progress::Done);
     }
     if facts.state.guard.moving && node.availability == Availability::Pause {

@@ -15,6 +15,7 @@ use crate::gate::Cause;
 use crate::life_cycle::create::count_failure;
 use crate::life_cycle::demote::demote_lost;
 use crate::life_cycle::ensemble::{former_volume, join_ensemble, keep_ensemble_data};
+use crate::life_cycle::hold::check_space_for_hold;
 use crate::life_cycle::join::remove_gone_node;
 use crate::life_cycle::terminate::replace;
 use crate::observation::members::NodeHealth;
@@ -194,6 +195,7 @@ pub(super) fn add_volume_step<'s>(
     operation: &Operation,
 ) -> StepResult {
     let facts = plan.facts;
+    check_space_for_hold(plan, member)?;
     let is_own = wanted.address == member.address;
     let (noun, why) = if is_own {
         (

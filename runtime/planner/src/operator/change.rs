@@ -301,6 +301,9 @@ pub fn resume(
             .retain(|_, stopped| stopped.because != member);
         next.guard.stopped.take_if(|harm| harm.address == member);
     }
+    for volume in &what.replace_volumes {
+        next.reopen_decisions(volume);
+    }
     // The operator gives up a snapshot.
     next.approvals.retain(|approval| {
         !(approval.is_order() && what.replace_volumes.contains(approval.address()))
@@ -342,6 +345,9 @@ pub fn order(
     )?;
     next.failures
         .remove(address.owner().as_ref().unwrap_or(address));
+    if source.is_some() {
+        next.reopen_decisions(address);
+    }
     // A restore also brings a new machine, and must not be lost halfway.
     next.approvals.retain(|approval| {
         let is_replaced = match approval {

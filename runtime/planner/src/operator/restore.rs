@@ -9,14 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Approval, ClusterState, Condition, Epoch, Generation, Inventory, LeaseState,
-    MAX_STATE_BYTES, Machine, MachineState, MemberSpec, Operation, OperationKind, Plan, Role, Spec,
-    SwarmView, Timestamp,
+    Action, Address, Approval, ClusterState, Condition, Epoch, Generation, Inventory, LeaseState,
+    MAX_STATE_BYTES, Machine, MachineState, MemberSpec, Node, Operation, OperationKind, Plan, Role,
+    Spec, SwarmView, Timestamp, Workload,
 };
 
 use crate::observation::members::ObservedState;
 use crate::operator::{NextStep, OperatorPlanner, add, terminate};
 use crate::repair::{self, RepairStep, leader_request, with_boot};
+use crate::scheduling::volumes::data_written_on;
 use crate::step::waits;
 
 /// Reason of the pause between [`begin_restore`] and [`finish_restore`].
@@ -101,12 +102,42 @@ pub fn begin_restore(state: &ClusterState, generation: Generation) -> ClusterSta
     next.operations.retain(|_, it| it.availability.is_some());
     next.batches.retain(|batch| batch.is_wave());
     next.approvals.clear();
+    next.guard.may_lose.clear();
+    for record in next.disks.values_mut() {
+        record.decided.clear();
+    }
     next.maintenance.clear();
     next.paused_members.clear();
     next.failures.clear();
     next.redeemed.clear();
     next.tokens_used.clear();
     next
+}
+
+/// Holds `member`, which has restored a backup on a blank disk, if services had data on its former
+/// one. Returns its node, which the caller must drain. The leader names the services later.
+pub fn hold_restored_manager<'a>(
+    state: &mut ClusterState,
+    swarm: &'a SwarmView,
+    member: &Address,
+) -> Option<&'a Node> {
+    let mut nodes = swarm.nodes.iter();
+    let node = nodes.find(|node| node.manager.is_some_and(|status| status.leader))?;
+    if let Workload::Services(services) = &swarm.workload
+        && services
+            .iter()
+            .all(|service| data_written_on(service, node).is_empty())
+    {
+        return None;
+    }
+    let record = state.disks.entry(member.clone()).or_default();
+    if !record.is_lost {
+        *record = kit_model::DiskRecord {
+            is_lost: true,
+            ..Default::default()
+        };
+    }
+    Some(node)
 }
 
 /// Returns the running machines that are no nodes of the restored Swarm: the other managers, and

@@ -30,6 +30,8 @@ pub(crate) fn take_snapshots(plan: &mut PlanBuilder<'_>) {
         // An old snapshot may be the one that is wanted.
         if is_due
             && is_idle
+            // Snapshots of an empty disk would displace those with the data.
+            && !plan.next_state.is_held(member)
             && plan.restore_order(address).is_none()
             && facts.observed.is_healthy(member)
         {

@@ -242,6 +242,15 @@ fn pending_work(
     if !has_labels(group.labels_of(address), node) {
         return Stabilizing.because("labels are outdated");
     }
+    if let Some(state) = state.filter(|state| state.is_held(address)) {
+        // The wait for an operator has its own condition.
+        let mut disks = state.disks_of(address);
+        let waits =
+            disks.any(|(_, disk)| disk.is_lost && disk.needs_decision(&observed.swarm.workload));
+        return Stabilizing
+            .because("availability is outdated")
+            .filter(|_| !waits);
+    }
     if wanted_availability(group, address, node).is_some()
         || (node.availability == Availability::Active
             && group.availability_of(address) != Availability::Active)

@@ -142,6 +142,7 @@ pub fn forecast(
         }
     }
     forecast.add_recorded_data(view.observed, state);
+    forecast.data.extend(view.replaced_data(state));
     forecast.data.sort();
     let managers = spec.manager_group().map_or(0, |group| group.count);
     forecast.quorum = Some(QuorumForecast::of(swarm, stops_voter, managers));
@@ -165,7 +166,7 @@ pub fn forecast(
             own.any(|effect| match effect.fate {
                 DataFate::Deleted => spec.has_volume(&effect.address),
                 DataFate::LeftBehind => false,
-                DataFate::Kept => true,
+                DataFate::Replaced | DataFate::Kept => true,
             })
         };
         forecast.services = Some(ServiceForecast::new(
@@ -373,6 +374,9 @@ impl Forecast {
                 DataFate::LeftBehind => {
                     format!("Data: {kind}{owner} LOSES {places}: the data is left behind")
                 }
+                DataFate::Replaced => {
+                    format!("Data: {owner} LOSES {places}: the disk is lost or replaced")
+                }
                 DataFate::Kept => continue,
             });
             safe.remove(owner);
@@ -381,6 +385,20 @@ impl Forecast {
             lines.push(format!("Data: kept for {}", shortened(safe, ", ")));
         } else if self.data.is_empty() && self.services.is_some() && self.unreported.is_empty() {
             lines.push("Data: none is affected".to_owned());
+        }
+        let replaced = self
+            .data
+            .iter()
+            .filter(|effect| effect.fate == DataFate::Replaced);
+        let members = replaced.map(|effect| {
+            effect
+                .address
+                .owner()
+                .unwrap_or_else(|| effect.address.clone())
+        });
+        let members = shortened(BTreeSet::from_iter(members), ", ");
+        if !members.is_empty() {
+            lines.push(format!("No task starts on {members} until you restore that data, or consent to its loss [KIT7110]"));
         }
         if !self.pinned.is_empty() {
             let names = shortened(&self.pinned, ", ");

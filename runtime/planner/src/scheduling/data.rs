@@ -15,7 +15,7 @@ use crate::observation::members::{ObservedState, Specs};
 use crate::scheduling::placement::{ends_with_promotion, has_node, may_stay, needs_pin, new_nodes};
 
 /// Directory at which the volume of a member is mounted.
-const DOCKER_DATA: &str = "/var/lib/docker";
+pub(super) const DOCKER_DATA: &str = "/var/lib/docker";
 
 /// Maximum number of gaps in the slots of all groups. Each has up to 14 bytes in the cluster state.
 const MAX_GAPS: usize = 64;
@@ -40,6 +40,8 @@ pub struct DataEffect {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DataFate {
+    /// Its member gets an empty or older volume, and takes no task until an operator decides.
+    Replaced,
     /// Its disk is deleted with the machine.
     Deleted,
     /// Its disk stays, but its owner loses that node, and would start without it.
@@ -60,6 +62,7 @@ impl DataEffect {
     pub fn loss(&self) -> Option<DataLoss> {
         let kind = match (&self.machine, self.fate) {
             (_, DataFate::Kept) => return None,
+            (_, DataFate::Replaced) => LossKind::Replaced,
             (Some(machine), _) => LossKind::Deleted(machine.clone()),
             (None, _) => LossKind::LeftBehind,
         };
@@ -105,7 +108,7 @@ pub(crate) struct DataView<'a> {
 }
 
 /// True if the data that `service` uses, or will use when it runs again, is on `node`.
-fn lives_on(service: &SwarmService, node: &Node) -> bool {
+pub(super) fn lives_on(service: &SwarmService, node: &Node) -> bool {
     let is_stopped = service.pin.is_none() && service.task_nodes().next().is_none();
     service.has_task_on(&node.id)
         || service.is_pinned_to(&node.id)

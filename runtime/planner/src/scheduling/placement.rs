@@ -136,6 +136,7 @@ pub fn stranded_services<'a>(
         let is_changing = node.address.as_ref().is_some_and(|address| {
             let group = spec.group_of(address);
             state.intent(address).is_some()
+                || state.is_held(address)
                 || !node.is_ready()
                 || group.is_some_and(|group| {
                     wanted_labels(group, address, node).is_some()

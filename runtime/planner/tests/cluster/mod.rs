@@ -570,7 +570,7 @@ impl TestCluster {
                         &mut made,
                         "db",
                         "data_volume",
-                        r#"{"snapshots": {"every": "24h", "keep": 7}}"#,
+                        r#"{"mount": "/data", "snapshots": {"every": "24h", "keep": 7}}"#,
                     );
                 }
                 if has("snapshots") {
@@ -1128,6 +1128,19 @@ impl TestCluster {
                     ..Consent::default()
                 });
             }
+            "disk" => {
+                let record = kit_model::DiskRecord {
+                    owners: kit_model::DataOwners::Named(
+                        words[2].split(',').map(str::to_owned).collect(),
+                    ),
+                    is_lost: has("lost"),
+                    decided: after("decided").map(str::to_owned).into_iter().collect(),
+                    ..Default::default()
+                };
+                self.state.disks.insert(address(1), record);
+            }
+            "just-joined" => self.node(&address(1)).labels = Arc::default(),
+            "tasks-unread" => self.swarm.workload = Workload::NotRead,
             "kept" => {
                 let machine = self.machine(&address(1)).id.clone();
                 self.state
@@ -1641,6 +1654,19 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
     }
     if before.guard.may_lose != after.guard.may_lose {
         let _ = writeln!(text, "  the consent has ended");
+    }
+    for (volume, record) in &after.disks {
+        if before.disks.get(volume) != Some(record) && record.may_have_data() {
+            let verb = if record.is_lost { "has lost" } else { "has" };
+            let owners = record.undecided(&Workload::NotRead);
+            let owners = owners.map_or("unknown services".to_owned(), |owners| owners.join(", "));
+            let _ = writeln!(text, "  {volume}: {verb} the data of {owners}");
+        }
+    }
+    for (volume, record) in &before.disks {
+        if record.is_lost && !after.disks.get(volume).is_some_and(|record| record.is_lost) {
+            let _ = writeln!(text, "  {volume}: its hold has ended");
+        }
     }
     if before.guard.kept != after.guard.kept {
         let _ = writeln!(text, "  kept machines: {}", after.guard.kept.len());

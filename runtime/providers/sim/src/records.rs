@@ -152,6 +152,9 @@ pub struct Disk {
     #[serde(default)]
     #[serde(rename = "service")]
     pub ensemble: Option<EnsembleDisk>,
+    /// True if a node has run on it.
+    #[serde(default)]
+    pub(crate) had_node: bool,
     /// Number of times that it was erased.
     #[serde(default)]
     pub(crate) erasures: u32,

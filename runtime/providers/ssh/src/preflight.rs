@@ -84,6 +84,7 @@ impl Candidate {
         };
         NewHost {
             is_adopted: self.node().is_some(),
+            is_reinstalled: self.has_lost_state(),
             what,
         }
     }

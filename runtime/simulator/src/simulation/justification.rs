@@ -15,6 +15,10 @@ impl Simulation {
                 .address
                 .iter()
                 .all(|address| self.may_have_lost_state(address)),
+            Condition::DataLost { .. } => blocked
+                .address
+                .iter()
+                .all(|volume| self.has_other_disk(volume)),
             Condition::NeedsOutage => {
                 self.cluster.managers().len() == 1 || self.has_fault(FaultKind::Resize)
             }
@@ -106,6 +110,17 @@ impl Simulation {
             Timestamp::ZERO,
         ) || self.damage.hit_since(Timestamp::ZERO).any(explains)
             || self.has_short_start_timeout()
+    }
+
+    /// True if the volume with this address was erased, deleted or retired.
+    fn has_other_disk(&self, address: &Address) -> bool {
+        let mut faults = self.faults.iter().enumerate();
+        let mut volumes = self.cloud.volumes();
+        volumes.any(|volume| volume.retired && volume.ownership.address == *address)
+            || faults.any(|(index, fault)| {
+                matches!(fault.kind, FaultKind::Wipe | FaultKind::LoseVolume)
+                    && self.tracker.target_of(index) == Some(address)
+            })
     }
 
     /// True if a service does not work on updated machines.

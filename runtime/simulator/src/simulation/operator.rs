@@ -521,12 +521,12 @@ impl Simulation {
                 Condition::NeedsOutage | Condition::ServiceWouldEnd { .. } => {
                     allow(Permission::Outage)
                 }
-                Condition::DataAtRisk { owners } | Condition::DataKept { owners, .. } => {
-                    Some(ResumeOptions {
-                        address: None,
-                        permission: Some(Permission::DataLoss(owners.iter().cloned().collect())),
-                    })
-                }
+                Condition::DataAtRisk { owners }
+                | Condition::DataLost { owners }
+                | Condition::DataKept { owners, .. } => Some(ResumeOptions {
+                    address: None,
+                    permission: Some(Permission::DataLoss(owners.iter().cloned().collect())),
+                }),
                 _ if !is_over => None,
                 Condition::WaitingForRoom {
                     is_overdue: true, ..

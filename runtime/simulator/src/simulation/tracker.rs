@@ -644,6 +644,11 @@ impl Simulation {
         if let Some(address) = state.operations.keys().next() {
             return Some(format!("{address} has an open operation"));
         }
+        if let Some(volume) = state.disks.keys().next() {
+            return Some(format!(
+                "the cluster state still records the data on {volume}"
+            ));
+        }
         let mut orders = state.approvals.iter();
         if let Some(order) = orders.find(|order| order.is_order()) {
             return Some(format!("{} waits for its new machine", order.address()));

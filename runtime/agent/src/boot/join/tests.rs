@@ -161,6 +161,7 @@ fn welcome() -> Option<Answer> {
     let token = SecretText::new("SWMTKN-1-x".to_owned());
     Some(Answer::Granted(JoinGrant {
         data_path_ip: None,
+        drained: None,
         token,
         managers: vec![ip(4)],
         ip: ip(9),

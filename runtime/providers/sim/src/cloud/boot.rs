@@ -177,6 +177,7 @@ impl SimCloud {
                 let what = format!("{} keeps its state on {}", boot.address, volume.id);
                 self.history.violated("I18", what);
             }
+            volume.disk.had_node |= state.is_some();
             volume.disk.swarm = state;
         }
         self.touch();

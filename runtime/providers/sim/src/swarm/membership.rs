@@ -34,13 +34,13 @@ impl SimCloud {
         for machine in self.machines.values_mut() {
             machine.node = None;
         }
-        self.add_entry(key, NodeRole::Manager);
+        self.add_entry(key, NodeRole::Manager, Availability::Active);
         self.machine_mut(key).finding = Some(BootReport::CanRejoin);
         self.set_leader(key, true);
     }
 
     /// Adds the machine as a new node and writes the node's state to its disk.
-    fn add_entry(&mut self, key: Key, role: NodeRole) {
+    fn add_entry(&mut self, key: Key, role: NodeRole, availability: Availability) {
         let node = self.next_key();
         self.machine_mut(key).node = Some(node);
         let (swarm, machine, now) = (&mut self.swarm, &self.machines[&key], self.now);
@@ -55,7 +55,7 @@ impl SimCloud {
             ip: machine.ip,
             role,
             demoted_at: None,
-            availability: Availability::Active,
+            availability,
             availability_since: now,
             labels: std::sync::Arc::default(),
             version: swarm.next_version,
@@ -142,6 +142,9 @@ impl SimCloud {
 
     pub(crate) fn try_join(&mut self, key: Key) {
         let formed = self.volume_on(key).is_some_and(|volume| volume.formed);
+        let is_blank = self
+            .volume_on(key)
+            .is_none_or(|volume| !volume.disk.had_node);
         let (swarm, Some(machine)) = (&mut self.swarm, self.machines.get(&key)) else {
             return;
         };
@@ -171,6 +174,10 @@ impl SimCloud {
         {
             return;
         }
+        let availability = match cluster_state.value.join_drained(address) {
+            Some(order) if order.applies(is_blank) => Availability::Drain,
+            _ => Availability::Active,
+        };
         // A ticket is valid only for the first machine that uses it.
         match swarm.redeemed.get(address) {
             Some((redeemed, by)) if *redeemed == generation && by != id => return,
@@ -184,7 +191,7 @@ impl SimCloud {
         } else {
             NodeRole::Worker
         };
-        self.add_entry(key, role);
+        self.add_entry(key, role, availability);
         self.machine_mut(key).finding = Some(BootReport::CanRejoin);
         self.update_node(key);
         if role == NodeRole::Manager {
@@ -210,7 +217,7 @@ impl SimCloud {
             .broken
             .take_if(|why| why == crate::cloud::EXPIRED);
         self.forget_node(key);
-        self.add_entry(key, NodeRole::Manager);
+        self.add_entry(key, NodeRole::Manager, Availability::Active);
         self.update_node(key);
         self.update_raft();
         Ok(())

@@ -109,6 +109,12 @@ impl Simulation {
             return;
         };
         let (data, address) = (&mut service.data, &loss.address);
+        if loss.fate == DataFate::Replaced {
+            data.outcome = DataOutcome::LostWithVolume;
+            return service
+                .rows
+                .give_up(&address.owner().unwrap_or_else(|| address.clone()));
+        }
         data.outcome = data.outcome.max(DataOutcome::NeedsConsent);
         let machines = self.cloud.live_machines_at(address);
         data.given_up
