@@ -50,6 +50,8 @@ impl Inputs {
             }
         }
         sources.hide_each(hidden);
+        // A comment next to a secret often has its former value.
+        sources.hide_each(comments(source, sources.text(source)));
     }
 
     /// Applies no `where` to secrets, for a command that runs on files from others. Each error
@@ -57,6 +59,17 @@ impl Inputs {
     pub fn skip_conditions_of_secrets(&mut self) {
         self.secrecy.skips_conditions = true;
     }
+}
+
+/// Returns the rest of each line after its first `#`.
+fn comments(source: SourceId, text: &str) -> Vec<Span> {
+    let mut end = 0;
+    let comments = text.split_inclusive('\n').filter_map(|line| {
+        end += line.len();
+        let (_, comment) = line.split_once('#')?;
+        Some(Span::from_bytes(source, end - comment.len()..end))
+    });
+    comments.collect()
 }
 
 fn is_guessable(text: &str) -> bool {

@@ -7,6 +7,7 @@ use clap::Args;
 use similar::TextDiff;
 
 use crate::input::find_files::{files_of, is_kit};
+use crate::input::load::is_private;
 use crate::output::color::{GREEN, PLAIN, RED, paint};
 use crate::output::findings::Findings;
 use crate::output::printable::printable;
@@ -60,7 +61,7 @@ impl Fmt {
             Ok(formatted) => formatted,
             Err(found) => {
                 findings.diagnostics.extend(found);
-                if findings.is_parameter_file(path, id) {
+                if findings.is_parameter_file(path, id) || is_private(path) {
                     // It may contain secrets.
                     findings.sources.hide_all(id);
                 }
@@ -73,7 +74,7 @@ impl Fmt {
                 return Ok(Exit::Success);
             }
             let (name, text) = (source.name.clone(), source.text.to_string());
-            if findings.is_parameter_file(path, id) {
+            if findings.is_parameter_file(path, id) || is_private(path) {
                 // It may contain secrets.
                 writeln!(console.out(), "{name} is not formatted")?;
             } else {

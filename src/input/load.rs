@@ -60,9 +60,32 @@ impl Findings {
             true => load_from(&Project::of(path), path, &mut self.sources),
             false => load(path, &mut self.sources),
         };
-        let is_read = unreadable.is_none();
-        self.diagnostics.extend(unreadable);
+        let error = unreadable.or_else(|| self.hide_stray_values(path, source));
+        let is_read = error.is_none();
+        self.diagnostics.extend(error);
         is_read.then_some(source)
+    }
+
+    /// Returns the error of a private environment file with a declaration. It would count as a
+    /// program, and the compiler would quote each of its values as a misplaced one.
+    pub(crate) fn hide_stray_values(
+        &mut self,
+        path: &Path,
+        source: SourceId,
+    ) -> Option<Diagnostic> {
+        if !is_kit(path) || !crate::files::is_private(path) || kit_loader::tested(path).is_some() {
+            return None;
+        }
+        let file = self.sources.parse(source).file();
+        file.values().next()?;
+        if kit_loader::is_cluster_file(&file) || self.is_parameter_file(path, source) {
+            return None;
+        }
+        self.sources.hide_all(source);
+        let message = "this private file has both values of parameters and declarations";
+        let start = Span::from_bytes(source, 0..0);
+        let help = "an environment file has one `use`, and otherwise only lines `name = value`";
+        Some(Diagnostic::error(kit_compiler::NO_CLUSTER_BLOCK, start, message).with_help(help))
     }
 
     /// Returns true if `source`, the text of `path`, sets parameters, or seems to despite errors.
@@ -108,6 +131,12 @@ pub(crate) fn load_program(path: &Path, findings: &mut Findings) -> Option<Sourc
     }
     load_modules(&Project::of(path), path, root, findings);
     Some(root)
+}
+
+/// True if no output may quote the file at `path`, because of its mode.
+pub(crate) fn is_private(path: &Path) -> bool {
+    let real = path.canonicalize();
+    real.is_ok_and(|real| Project::of(path).why_private(&real).is_some())
 }
 
 /// Returns the cluster file that `path` names, if that is an environment file.

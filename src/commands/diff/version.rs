@@ -335,6 +335,11 @@ impl Version {
         let mut findings = Findings::default();
         let (root, unreadable) = load_from(files, cluster, &mut findings.sources);
         findings.diagnostics.extend(unreadable);
+        if let Some(error) = findings.hide_stray_values(cluster, root) {
+            findings.diagnostics.push(error);
+            findings.show(console);
+            return Ok(None);
+        }
         let input_args = input_args.only_variables_of(&findings.sources.parse(root).file());
         load_modules(files, cluster, root, &mut findings);
         let (inputs, input_errors) =

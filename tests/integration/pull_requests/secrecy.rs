@@ -217,3 +217,26 @@ fn committed_secret_cannot_become_plain() {
     repository.declare("metadata env { WORD: string }\nlet token = meta.env.WORD\nrequire token == \"\" else token");
     assert_refused(outcome(&mut apply), "`meta.env.WORD` was a secret");
 }
+
+#[test]
+fn comments_of_a_private_file_are_not_quoted() {
+    let repository = Repository::new();
+    repository.declare("param token: string");
+    for name in ["values.kit", "values.toml"] {
+        repository.write_private(name, "token = \"new\" # was CANARY\n");
+        let arguments = format!("check cluster.kit --params {name}");
+        assert_refused(repository.kitc(&arguments), "KIT4020");
+    }
+}
+
+/// A pattern such as `*.kit` names it.
+#[test]
+fn private_file_with_a_declaration_is_not_quoted() {
+    let repository = Repository::new();
+    let text = "use \"./cluster.kit\"\nlet unused = 1\ntoken   = \"CANARY\"\n";
+    repository.write_private("own.kit", text);
+    assert_refused(repository.kitc("check own.kit"), "this private file");
+    assert_refused(repository.kitc("compile own.kit"), "this private file");
+    assert_refused(repository.kitc("diff main own.kit"), "own.kit");
+    assert_refused(repository.kitc("fmt --check own.kit"), "own.kit");
+}
