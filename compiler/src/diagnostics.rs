@@ -179,24 +179,29 @@ pub(crate) fn argument_count<'n>(
     span: Span,
     name: &str,
     params: impl IntoIterator<Item = &'n str>,
+    required: usize,
     found: usize,
 ) -> Diagnostic {
     let params: Vec<&str> = params.into_iter().collect();
-    method_argument_count(span, name, params.len(), found)
+    method_argument_count(span, name, required..=params.len(), found)
         .with_help(format!("use `{name}({})`", params.join(", ")))
 }
 
 pub(crate) fn method_argument_count(
     span: Span,
     name: &str,
-    wanted: usize,
+    wanted: std::ops::RangeInclusive<usize>,
     found: usize,
 ) -> Diagnostic {
-    let plural = if wanted == 1 { "" } else { "s" };
+    let wanted = match wanted.into_inner() {
+        (1, 1) => "1 argument".to_owned(),
+        (least, most) if least == most => format!("{most} arguments"),
+        (least, most) => format!("{least} to {most} arguments"),
+    };
     Diagnostic::error(
         codes::BAD_ARGUMENTS,
         span,
-        format!("`{name}`: expected {wanted} argument{plural}, found {found}"),
+        format!("`{name}`: expected {wanted}, found {found}"),
     )
 }
 

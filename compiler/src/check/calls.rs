@@ -23,12 +23,7 @@ impl Checker<'_> {
         for extra in args.iter().skip(params.len()) {
             self.infer(*extra);
         }
-        // Parameters before a required one are required, too.
-        let required = params
-            .iter()
-            .rposition(|param| param.default.is_none())
-            .map_or(0, |last| last + 1);
-        if args.len() < required || args.len() > params.len() {
+        if args.len() < required(params) || args.len() > params.len() {
             self.argument_count(expr, name, params, args.len());
         }
     }
@@ -37,7 +32,7 @@ impl Checker<'_> {
         let program = self.program;
         let names = params.iter().map(|param| program.names.text(param.name));
         self.reject(call, |span| {
-            diagnostics::argument_count(span, name, names, found)
+            diagnostics::argument_count(span, name, names, required(params), found)
         })
     }
 
@@ -76,4 +71,11 @@ impl Checker<'_> {
         }
         ty.clone()
     }
+}
+
+/// Returns the number of arguments that a call needs. Parameters before a required one are
+/// required, too.
+fn required(params: &[FnParam]) -> usize {
+    let last = params.iter().rposition(|param| param.default.is_none());
+    last.map_or(0, |last| last + 1)
 }

@@ -140,7 +140,7 @@ impl Checker<'_> {
         if method.params.len() != args.len() {
             let (expected, found) = (method.params.len(), args.len());
             return self.reject(expr, |span| {
-                diagnostics::method_argument_count(span, text, expected, found)
+                diagnostics::method_argument_count(span, text, expected..=expected, found)
             });
         }
         method.result

@@ -37,6 +37,7 @@ impl Resolver<'_> {
                     self.span(span),
                     FILE_FUNCTION,
                     ["path"],
+                    1,
                     args.len(),
                 ));
                 return Expr::Error;
