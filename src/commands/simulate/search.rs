@@ -88,6 +88,7 @@ impl Simulate {
             if is_human {
                 let cases = match steps {
                     0 => "has no step of a controller to search".to_owned(),
+                    1 => format!("  1 step:  all {single_faults} single faults"),
                     _ => format!("{steps:3} steps: all {single_faults} single faults"),
                 };
                 writeln!(console.out(), "{operation:9} {cases}")?;
