@@ -156,6 +156,11 @@ fn cluster_diff(
     };
     let before = old.map(|old| old.preview.as_ref());
     let after = new.map(|new| new.preview.as_ref());
+    // A pull request must not make a real cluster look harmless.
+    let mut sides = [before, after].into_iter().flatten();
+    diff.simulated = sides.all(|side| {
+        side.is_some_and(|it| kit_operator::is_simulated(&it.graph.cluster.provider.kind))
+    });
     match (before, after) {
         // Its file still exists, without its `use`.
         (_, None)

@@ -61,6 +61,9 @@ impl Status {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.operator(console).await?;
         if self.format == Format::Ansible {
+            if operator.is_simulated() {
+                writeln!(console.err(), "Cluster {}", operator.title())?;
+            }
             return ansible::write(&operator, &self.cluster.cluster_args, console).await;
         }
         let operator = operator.for_display();

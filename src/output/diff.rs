@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use itertools::Itertools as _;
-use kit_operator::{ChangedValue, PlannedChange};
+use kit_operator::{ChangedValue, PlannedChange, cluster_title};
 use kit_planner::Move;
 use kit_system::OperatorError;
 use serde::Serialize;
@@ -32,6 +32,9 @@ pub(crate) struct Report {
 pub(crate) struct ClusterDiff {
     /// Its name. None if no side compiles.
     pub(crate) cluster: Option<String>,
+    /// True if each side compiles, and has the simulated provider.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) simulated: bool,
     /// Its files in the old version, if that has it.
     pub(crate) old: Option<String>,
     /// Its files in the new version, if that has it.
@@ -81,8 +84,8 @@ pub(crate) struct Assumption {
 }
 
 impl ClusterDiff {
-    fn name(&self) -> &str {
-        self.cluster.as_deref().unwrap_or("?")
+    fn name(&self) -> String {
+        cluster_title(self.cluster.as_deref().unwrap_or("?"), self.simulated)
     }
 
     /// `main:cluster.kit -> cluster.kit`

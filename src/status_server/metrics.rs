@@ -5,7 +5,7 @@ use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use kit_model::{DiskFacts, Level, MachineFacts};
-use kit_operator::{ControllerStatus, Health, Report};
+use kit_operator::{ControllerStatus, Health, Operator, Report};
 
 use super::status_cache::ClusterStatus;
 
@@ -27,7 +27,7 @@ const OTHER: &str = "-other-";
 
 /// Returns the metrics.
 pub(super) fn text(
-    cluster: &str,
+    operator: &Operator,
     status: &ClusterStatus,
     controllers: &[ControllerStatus],
 ) -> String {
@@ -35,7 +35,12 @@ pub(super) fn text(
     out.family("kit_build_info", GAUGE, "Version of kitc; always 1.")
         .sample(&[("version", env!("CARGO_PKG_VERSION"))], 1);
     out.family("kit_cluster_info", GAUGE, "Name of the cluster; always 1.")
-        .sample(&[("cluster", cluster)], 1);
+        .sample(&[("cluster", operator.cluster())], 1);
+    out.gauge(
+        "kit_cluster_simulated",
+        "1 if the cluster is simulated.",
+        u64::from(operator.is_simulated()),
+    );
     out.family(
         "kit_controller_running",
         GAUGE,

@@ -147,7 +147,7 @@ impl ServerState {
 
     async fn metrics(&self) -> Response {
         let status = self.cache.latest().await;
-        let body = metrics::text(self.operator.cluster(), &status, &self.controllers().0);
+        let body = metrics::text(&self.operator, &status, &self.controllers().0);
         response(
             StatusCode::OK,
             "text/plain; version=0.0.4; charset=utf-8",

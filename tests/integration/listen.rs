@@ -264,6 +264,7 @@ fn page_data_matches_status() {
     );
 
     let before = metrics(&watch);
+    assert_eq!(value(&before, "kit_cluster_simulated", &[]), Some(1.0));
     assert_eq!(value(&before, "kit_cluster_problem", &[]), Some(0.0));
     assert_eq!(
         value(

@@ -209,7 +209,7 @@ fn two_environments_of_one_cluster_are_an_error() {
     assert_outcome(
         repository.kitc("diff main envs/qa.kit"),
         0,
-        &["Cluster prod: 2 to delete"],
+        &["Cluster prod (simulated): 2 to delete"],
     );
 }
 
@@ -421,8 +421,8 @@ fn diff_compares_each_environment() {
     let repository = Repository::new();
     repository.edit("cluster.kit", "use std/sim", "# A comment.\nuse std/sim");
     let unchanged = [
-        "dev: no changes",
-        "prod: no changes",
+        "dev (simulated): no changes",
+        "prod (simulated): no changes",
         "secret token keeps its value",
     ];
     assert_outcome(repository.kitc("diff main . --exit-code"), 0, &unchanged);
@@ -434,9 +434,9 @@ fn diff_compares_each_environment() {
     repository.environment("test", "name = \"test\"\n");
     repository.commit();
     let summaries = [
-        "Cluster prod: 1 to delete",
-        "Cluster test: new cluster; 6 to create",
-        "Cluster dev: its files are removed",
+        "Cluster prod (simulated): 1 to delete",
+        "Cluster test (simulated): new cluster; 6 to create",
+        "Cluster dev (simulated): its files are removed",
     ];
     for arguments in ["main change", "main: .", "main:cluster.kit cluster.kit"] {
         assert_outcome(
@@ -468,7 +468,11 @@ fn diff_reads_links_and_parameter_files_of_the_revision_from_any_directory() {
     ] {
         let mut command = repository.command(arguments);
         let result = outcome(command.current_dir(repository.path().join("envs")));
-        assert_outcome(result, 0, &["Cluster dev: 1 to create, 5 to replace"]);
+        assert_outcome(
+            result,
+            0,
+            &["Cluster dev (simulated): 1 to create, 5 to replace"],
+        );
     }
 }
 
@@ -494,7 +498,7 @@ fn diff_marks_what_depends_on_a_data_source() {
     let answers = r#"{"sim.image(\"debian-13\")": "a", "sim.image(\"debian-*\")": "a"}"#;
     repository.write("answers.json", answers);
     let with_answers = repository.kitc("diff main envs/dev.kit --metadata answers.json");
-    assert_outcome(with_answers, 0, &["dev: 2 to update in place"]);
+    assert_outcome(with_answers, 0, &["dev (simulated): 2 to update in place"]);
 
     repository.edit(
         "cluster.kit",
@@ -552,7 +556,11 @@ fn diff_reports_bad_arguments_and_errors_of_one_environment() {
     );
     assert_outcome(repository.kitc("diff main lib"), 1, &["KIT0027"]);
     repository.environment("dev", "name = 1\n");
-    let results = ["dev: not compared", "prod: no changes", "envs/dev.kit:1:8"];
+    let results = [
+        "dev: not compared",
+        "prod (simulated): no changes",
+        "envs/dev.kit:1:8",
+    ];
     assert_outcome(repository.kitc("diff main ."), 1, &results);
 }
 
@@ -650,7 +658,7 @@ fn github_action_posts_a_refused_change_and_then_fails() {
         assert_outcome(
             repository.action(&[("EARLIER", earlier)]),
             1,
-            &[request, "| `prod` | refused |"],
+            &[request, "| `prod (simulated)` | refused |"],
         );
     }
     let summary = fs::read_to_string(repository.path().join("summary")).expect("a summary");
@@ -866,7 +874,11 @@ fn environment_that_lost_its_cluster_file_is_not_removed() {
     let repository = Repository::new();
     for line in ["use \"./cluster.kit\"\n", ""] {
         repository.write("envs/prod.kit", &format!("{line}name = \"prod\"\n"));
-        assert_outcome(repository.kitc("diff main ."), 1, &["prod: not compared"]);
+        assert_outcome(
+            repository.kitc("diff main ."),
+            1,
+            &["prod (simulated): not compared"],
+        );
     }
 }
 

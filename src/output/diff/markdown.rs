@@ -111,7 +111,7 @@ fn changed_fields(clusters: &[&ClusterDiff], field_of: fn(&str) -> &str) -> Stri
             format!("! {}\n", printable_line(field_of(&value.address))),
         ),
     };
-    let mut lists: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    let mut lists: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for cluster in clusters.iter().filter(|it| !it.values.is_empty()) {
         let lines = Vec::from_iter(cluster.values.iter().map(line).sorted().dedup());
         lists.entry(lines).or_default().push(cluster.name());
