@@ -22,6 +22,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone)]
 struct LastReport {
     received: Instant,
+    /// Start of the silence that counts: the last report, or a later request that Kit has dropped.
+    silent_since: Instant,
     generation: Generation,
     found: BootReport,
     /// The last report that was logged, and when.
@@ -62,6 +64,7 @@ impl BootReports {
             address.clone(),
             LastReport {
                 received: now,
+                silent_since: now,
                 generation,
                 found,
                 last,
@@ -70,14 +73,14 @@ impl BootReports {
         is_notable
     }
 
-    /// Renews the last report of a stateful member, because Kit may have dropped a newer one. A
-    /// member that was silent before stays so.
+    /// Notes that Kit may have dropped a report of a stateful member. A member that was silent before
+    /// stays so.
     pub(crate) fn excuse_silence(&self, address: &Address) {
         if let Some(last) = self.0.lock().get_mut(address)
             && matches!(last.found, BootReport::Ensemble(_))
-            && last.received.elapsed() < ENSEMBLE_REPORT_LIFETIME
+            && last.silent_since.elapsed() < ENSEMBLE_REPORT_LIFETIME
         {
-            last.received = Instant::now();
+            last.silent_since = Instant::now();
         }
     }
 
@@ -97,7 +100,7 @@ impl BootReports {
         let reports = self.0.lock();
         let valid = reports.iter().filter(|(_, reported)| reported.is_valid());
         valid
-            .map(|(address, reported)| (address.clone(), reported.found()))
+            .filter_map(|(address, reported)| Some((address.clone(), reported.found()?)))
             .collect()
     }
 }
@@ -108,19 +111,25 @@ impl LastReport {
     }
 
     /// Returns the report. The server of a machine that no longer reports is not healthy.
-    fn found(&self) -> BootReport {
+    ///
+    /// None if Kit may have dropped the reports of a healthy one. Its health is then unknown, as for
+    /// a new leader. It must not stay healthy: Kit would stop a second member, and never repair it.
+    fn found(&self) -> Option<BootReport> {
         let silent = self.received.elapsed();
         match &self.found {
             BootReport::Ensemble(report) if silent >= ENSEMBLE_REPORT_LIFETIME => {
-                BootReport::Ensemble(EnsembleReport {
+                if self.silent_since.elapsed() < ENSEMBLE_REPORT_LIFETIME {
+                    return report.failure.is_some().then(|| self.found.clone());
+                }
+                Some(BootReport::Ensemble(EnsembleReport {
                     failure: Some(format!(
                         "its machine has not reported since {} s",
                         silent.as_secs()
                     )),
                     ..report.clone()
-                })
+                }))
             }
-            found => found.clone(),
+            found => Some(found.clone()),
         }
     }
 }
@@ -187,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn member_is_not_silent_while_kit_drops_its_connections() {
+    async fn member_is_neither_silent_nor_healthy_while_kit_drops_its_connections() {
         let (reports, address) = (BootReports::default(), Address::from("store.s1"));
         let healthy = BootReport::Ensemble(EnsembleReport {
             generation: MADE,
@@ -199,7 +208,7 @@ mod tests {
             tokio::time::advance(ENSEMBLE_REPORT_LIFETIME / 2).await;
             reports.excuse_silence(&address);
         }
-        assert_eq!(reports.all()[0].1, healthy);
+        assert_eq!(reports.all(), []);
         tokio::time::advance(ENSEMBLE_REPORT_LIFETIME).await;
         reports.excuse_silence(&address);
         assert_ne!(reports.all()[0].1, healthy);
