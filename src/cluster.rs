@@ -21,7 +21,7 @@ use kit_provider::Revision;
 use kit_system::OperatorError;
 use kit_system::codes::NO_CLUSTER;
 use kit_system::machine::BOOT_DOCUMENT;
-use kit_system::ssh::SshTunnel;
+use kit_system::ssh::{SshLogin, SshTunnel};
 
 use crate::cluster::committed::{Committed, CommittedLookup};
 use crate::cluster::compile::FileCluster;
@@ -29,6 +29,7 @@ use crate::cluster::remote::ThroughManager;
 use crate::input::arguments::{InputArgs, shell_word};
 use crate::input::load::cluster_file_of;
 use crate::input::{Input, environment};
+use crate::output::printable::printable_line;
 use crate::output::suggestions::Suggestions;
 use crate::providers::PROVIDERS;
 use crate::state_directory::default_state_directory;
@@ -64,6 +65,10 @@ pub(crate) struct ClusterArgs {
     #[arg(long, value_name = "ssh://USER@MANAGER")]
     via: Option<String>,
 
+    /// Set once `via` was compared with the machines of its cluster.
+    #[arg(skip)]
+    via_checked: OnceCell<()>,
+
     /// Connection to a manager, opened on first use.
     #[arg(skip)]
     manager: ThroughManager,
@@ -97,6 +102,7 @@ impl ClusterArgs {
     /// if it is missing.
     pub(crate) async fn create_operator(&self, graph: &Graph) -> Result<Operator, Failure> {
         self.same(&graph.cluster.name)?;
+        self.check_via(|it| it.of_graph(graph).ok()?).await?;
         let operator = match self.through_manager(&graph.cluster).await? {
             Some(operator) => operator,
             None => self.operator_of(self.clusters().create(graph)?).await,
@@ -228,6 +234,7 @@ impl ClusterArgs {
     /// Returns the operator for the cluster of `graph`. None if the cluster does not exist yet.
     pub(crate) async fn find_operator(&self, graph: &Graph) -> Result<Option<Operator>, Failure> {
         self.same(&graph.cluster.name)?;
+        self.check_via(|it| it.of_graph(graph).ok()?).await?;
         if let Some(operator) = self.through_manager(&graph.cluster).await? {
             return Ok(Some(operator));
         }
@@ -247,6 +254,8 @@ impl ClusterArgs {
         let Some(name) = self.cluster.as_ref().or(file.name.as_ref()) else {
             return Ok(None);
         };
+        self.check_via(|it| it.of_graph(file.graph.as_ref()?).ok()?)
+            .await?;
         if let Some(provider) = &file.provider {
             let known = self
                 .at(&Cluster {
@@ -408,9 +417,16 @@ impl ClusterArgs {
     /// Returns the operator for the cluster `name`, or for the only one. The inner error explains
     /// why there is none.
     async fn named(&self, name: Option<&str>) -> Result<Result<Operator, OperatorError>, Failure> {
+        if name.is_some() {
+            self.check_via(|it| it.find(name).ok()).await?;
+        }
         if self.via.is_some()
             && let Some(operator) = self.manager().await?
         {
+            let name = operator.cluster();
+            // The machine may lie about its cluster, too.
+            self.check_via(|it| it.find(Some(name)).or_else(|_| it.find(None)).ok())
+                .await?;
             return Ok(Ok(operator));
         }
         match self.clusters().find(name) {
@@ -432,6 +448,8 @@ impl ClusterArgs {
     pub(crate) async fn check_provider(&self, provider: &str) -> Result<(), Failure> {
         match self.clusters().check_provider(provider) {
             Ok(()) if is_simulated(provider) => self.check_no_via(),
+            // The connection follows once the file has said whose address that is.
+            Ok(()) if self.via.is_some() => Ok(()),
             // Connect now: the committed revision is read through the manager.
             Ok(()) => self.manager().await.map(|_| ()),
             Err(_) if self.manager().await?.is_some() => Ok(()),
@@ -451,6 +469,29 @@ impl ClusterArgs {
             .await
     }
 
+    /// Refuses a `--via` that the cluster's file or provider knows as another machine than a
+    /// manager, and warns of an unknown one. `open` returns the cluster without the help of `--via`.
+    async fn check_via(
+        &self,
+        open: impl FnOnce(Clusters<'_>) -> Option<Operator>,
+    ) -> Result<(), Failure> {
+        let (Some(via), None) = (&self.via, self.via_checked.get()) else {
+            return Ok(());
+        };
+        let Some(known) = open(self.clusters()).filter(|it| !it.is_simulated()) else {
+            return Ok(());
+        };
+        if !Box::pin(known.confirms_manager(&SshLogin::parse(via)?)).await? {
+            let cluster = printable_line(known.cluster());
+            let _ = writeln!(
+                std::io::stderr(),
+                "warning: cannot confirm that {via} is a manager of {cluster}; Kit believes that machine"
+            );
+        }
+        self.via_checked.get_or_init(|| ());
+        Ok(())
+    }
+
     fn check_no_via(&self) -> Result<(), Failure> {
         let Some(via) = &self.via else { return Ok(()) };
         let why =
@@ -463,6 +504,7 @@ impl ClusterArgs {
         if is_simulated(provider) {
             return self.check_no_via().map(|()| None);
         }
+        self.check_via(|it| it.of_cluster(cluster).ok()?).await?;
         let Some(operator) = self.manager().await? else {
             return Ok(None);
         };

@@ -114,3 +114,23 @@ fn manager_is_not_evicted() {
         "{errors}"
     );
 }
+
+#[test]
+fn via_cannot_name_a_worker() {
+    let workspace = Workspace::with_host("port = 22");
+    let file = workspace.0.path().join("shop.kit");
+    let workers = "group workers: swarm.Worker {\n  machine = ssh.Machine {}\n  member w1 { ip = 192.0.2.2, host = \"127.0.0.1\" }\n}\n";
+    fs::write(&file, fs::read_to_string(&file).expect("text") + workers).expect("a file");
+    let errors = |command, via| workspace.run(&[command, "shop.kit", "--via", via]).0;
+    for command in ["status", "plan", "apply", "pause"] {
+        for via in ["ssh://admin@192.0.2.2", "ssh://localhost"] {
+            let errors = errors(command, via);
+            assert!(
+                errors.contains("is workers.w1, which is not"),
+                "{command}: {errors}"
+            );
+        }
+    }
+    assert!(errors("status", "ssh://192.0.2.9").contains("cannot confirm"));
+    assert!(!errors("status", "ssh://192.0.2.1").contains("cannot confirm"));
+}

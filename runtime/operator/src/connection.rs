@@ -12,6 +12,7 @@ pub(crate) mod simulated;
 mod swarm_secrets;
 mod transport;
 mod unavailable;
+mod via;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -33,7 +33,8 @@ pub use credentials::Credentials;
 pub use definition::{ProviderDefinition, invalid_settings};
 pub use fields::{Bytes, machines_of, parse_fields};
 pub use operator::{
-    AccessError, Bootstrap, KitcError, MachineAccess, OperatorProvider, Shell, Transport,
+    AccessError, Bootstrap, KitcError, KnownMachine, MachineAccess, OperatorProvider, Shell,
+    Transport,
 };
 pub use registry::Registry;
 pub use revision::{Revision, damaged};

@@ -208,10 +208,24 @@ pub trait MachineAccess: Transport {
         None
     }
 
+    /// Returns the machines that the operator's own settings name. None if only a listing has them.
+    fn configured_machines(&self) -> Option<Vec<KnownMachine>> {
+        None
+    }
+
     /// Returns by how many milliseconds the managers' clocks are ahead of this computer's.
     fn clock_ahead_ms(&self) -> i64 {
         0
     }
+}
+
+/// A machine as the operator's file or the provider describes it, and not the machine itself.
+#[derive(Debug, Clone)]
+pub struct KnownMachine {
+    pub member: Address,
+    pub is_manager: bool,
+    /// The hosts by which `ssh` may reach it: IP addresses, names, or its ID.
+    pub hosts: Vec<String>,
 }
 
 #[cfg(test)]

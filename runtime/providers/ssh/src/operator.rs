@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use kit_graph::{Graph, Secrets};
 use kit_model::{Address, Spec, StepLog};
 use kit_provider::{
-    AccessError, Bootstrap, MachineAccess, OperatorProvider, ProviderDefinition, Revision,
-    Transport,
+    AccessError, Bootstrap, KnownMachine, MachineAccess, OperatorProvider, ProviderDefinition,
+    Revision, Transport,
 };
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::process::RootCommand;
@@ -227,6 +227,16 @@ impl Transport for SshMachines {
 
 #[async_trait]
 impl MachineAccess for SshMachines {
+    fn configured_machines(&self) -> Option<Vec<KnownMachine>> {
+        let targets = self.provider.targets.lock();
+        let machines = targets.iter().map(|(ip, target)| KnownMachine {
+            member: target.address.clone(),
+            is_manager: target.is_manager,
+            hosts: vec![ip.to_string(), target.login.host().to_owned()],
+        });
+        Some(machines.collect())
+    }
+
     async fn check_running(&self, member: &Address) -> Result<(), AccessError> {
         if self.is_worker(member) {
             return Err(NOT_A_MANAGER.into());
