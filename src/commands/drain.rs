@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use clap::Args;
-use kit_model::Availability;
 
 use crate::cluster::change::ConsentArgs;
-use crate::cluster::{ClusterOfCommand, first_address};
+use crate::cluster::{ClusterOfCommand, first_address, notices};
 use crate::input::arguments::shell_word;
 use crate::output::plan;
+use crate::output::progress::ProgressDisplay;
 use crate::{Console, Exit, Failure};
 
 /// Move the tasks of a node to other nodes, and give it no new ones
 #[derive(Args)]
 #[command(
-    after_help = "A service with data on the node waits for it. Kit still repairs a drained node. Run `kitc pause` before you stop its machine or Docker.
+    after_help = "The Swarm leader drains the node with the rules of an update, also after this command has ended. A service with data on the node waits for it. Kit still repairs a drained node. Run `kitc pause` before you stop its machine or Docker.
 
 Examples:
   kitc drain workers.3
@@ -24,7 +24,7 @@ pub(crate) struct Drain {
     /// Node to drain, such as workers.3
     address: String,
 
-    /// Let the node accept tasks again
+    /// Cancel the drain, and let the node accept tasks again
     #[arg(long, conflicts_with_all = ["dry_run", "allow_outage", "allow_data_loss"])]
     undo: bool,
 
@@ -39,41 +39,39 @@ pub(crate) struct Drain {
 }
 
 impl Drain {
-    /// Sets the node's availability, and waits until its tasks run elsewhere.
+    /// Orders the drain, and waits until the node's tasks run elsewhere.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.announced(console).await?;
         let address = first_address(&operator, &self.address, console).await;
-        let wanted = if self.undo {
-            Availability::Active
-        } else {
-            Availability::Drain
-        };
-        let data_loss = self.consent.data_loss();
-        if !self.undo {
-            let review = operator.review_drain(&address, &data_loss).await?;
-            plan::write_review(&review, console.out())?;
-            if self
-                .consent
-                .confirm(&review, &format!("Drain {}?", self.address), console)?
-                .is_none()
-            {
-                return Ok(Exit::Success);
-            }
+        let name = &self.address;
+        if self.undo {
+            operator.undo_drain(&address, self.timeout).await?;
+            console.print(&format!("{name} accepts tasks"))?;
+            return Ok(Exit::Success);
         }
-        let unplaced = operator
-            .set_availability(&address, wanted, &data_loss, self.timeout)
+        let review = operator
+            .review_drain(&address, &self.consent.data_loss())
             .await?;
-        let address = &self.address;
+        plan::write_review(&review, console.out())?;
+        let question = format!("Drain {name}?");
+        let Some(consent) = self.consent.confirm(&review, &question, console)? else {
+            return Ok(Exit::Success);
+        };
+        notices::warn_if_on_hold(&operator, None, console).await?;
+        console.flush()?;
+        let unplaced = ProgressDisplay::of(&console.moves, async |progress| {
+            operator
+                .drain(&address, &consent, self.timeout, progress)
+                .await
+        })
+        .await?;
         for shortage in unplaced {
             console.warn(&shortage.to_string());
         }
-        console.print(&match self.undo {
-            true => format!("{address} accepts tasks"),
-            false => format!(
-                "{address} is drained; it accepts tasks again after `kitc drain {} --undo`",
-                shell_word(address)
-            ),
-        })?;
+        console.print(&format!(
+            "{name} is drained; it accepts tasks again after `kitc drain {} --undo`",
+            shell_word(name)
+        ))?;
         Ok(Exit::Success)
     }
 }

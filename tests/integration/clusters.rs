@@ -1612,6 +1612,18 @@ fn hook_is_shown_and_does_not_run_without_permission() {
 }
 
 #[test]
+fn drain_is_an_order_that_a_pause_refuses() {
+    let cluster = Cluster::watched();
+    cluster.converged();
+    cluster.ok(&["drain", "managers.m2", "--yes"]);
+    let events = cluster.run(&["events"]).stdout;
+    assert!(String::from_utf8_lossy(&events).contains("an operator has ordered it"));
+    cluster.ok(&["pause"]);
+    assert_eq!(cluster.refused(&["drain", "workers.1", "--yes"]), "KIT8007");
+    cluster.ok(&["drain", "managers.m2", "--undo"]);
+}
+
+#[test]
 fn drain_leaves_one_node_for_the_tasks() {
     let cluster = Cluster::watched();
     let status = cluster.converged();

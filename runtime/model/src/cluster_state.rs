@@ -126,6 +126,10 @@ pub struct ClusterState {
     /// Members that Kit leaves alone, each with the operator's reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub paused_members: BTreeMap<Address, String>,
+    /// Members and slots whose drain an operator has ordered, until their tasks have left. After
+    /// that, only the node's availability shows it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub drains: BTreeSet<Address>,
     /// Orders to patch or reboot hosts, by member, by the name of a group, or by
     /// [`MaintenanceOrder::window_key`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

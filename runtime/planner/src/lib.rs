@@ -49,8 +49,8 @@ pub use observation::quorum::{Voters, majority};
 pub use operator::change::moves::{Move, addresses_in_plan, missing_moves, moves_between};
 pub use operator::change::refusal::ChangeRefused;
 pub use operator::change::{
-    MAX_PAUSE_REASON_CHARS, Resume, commit_revision, destroy, order, order_maintenance, pause,
-    pause_member, resume, rollback_target,
+    MAX_PAUSE_REASON_CHARS, Resume, commit_revision, destroy, order, order_drain,
+    order_maintenance, pause, pause_member, resume, rollback_target,
 };
 pub use operator::restore::{
     RESTORE_PAUSE, begin_restore, finish_restore, hold_restored_manager, machines_outside,
@@ -76,4 +76,4 @@ pub use reports::forecast::{EndedContainer, Forecast, ManualDrain, forecast};
 pub use reports::outlook::{MAX_REPORT_AGE, Next, Outlook, Promise, outlook};
 pub use scheduling::budget::{ServiceHealth, service_health};
 pub use scheduling::data::{DataEffect, DataFate, choose_slots, data_at_risk};
-pub use scheduling::placement::{needs_pin, pin_in_place, stranded_services};
+pub use scheduling::placement::stranded_services;

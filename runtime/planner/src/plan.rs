@@ -26,6 +26,7 @@ use crate::observation::members::{ObservedState, Specs};
 use crate::proposals::autoscale::scale_for_tasks;
 use crate::proposals::consents::end_consents;
 use crate::proposals::disks::{hold_blank_nodes, record_disks};
+use crate::proposals::drains::finish_drains;
 use crate::proposals::ensemble::plan_ensemble;
 use crate::proposals::groups::{
     has_new_slots, repair_and_update_slots, repair_members, update_managers, update_members,
@@ -196,6 +197,7 @@ fn plan_workers(plan: &mut PlanBuilder<'_>) {
     restore_services(plan);
     pin_to_held_members(plan);
     update_pins(plan);
+    finish_drains(plan);
     finish_updates(plan);
     finish_waves(plan);
     end_consents(plan);

@@ -4,6 +4,7 @@
 pub(crate) mod autoscale;
 pub(crate) mod consents;
 pub(crate) mod disks;
+pub(crate) mod drains;
 pub(crate) mod ensemble;
 pub(crate) mod groups;
 pub(crate) mod hook;

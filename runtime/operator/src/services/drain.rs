@@ -1,29 +1,35 @@
-//! Availability of a node, set by an operator.
+//! `kitc drain`: its order, the wait for the leader, and its reversal.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use kit_model::Availability::{Active, Drain, Pause};
+use kit_model::Availability::{Active, Drain};
 use kit_model::{
-    Action, Address, Availability, ClusterState, Generation, Node, NodeState, ServiceChange,
-    ServiceShortage, SwarmService,
+    Action, Address, Availability, ClusterState, Consent, Node, NodeState, Phase, ServiceHarm,
+    ServiceShortage,
 };
-use kit_planner::{ChangeRefused, ManualDrain, ServiceHealth, needs_pin, pin_in_place};
+use kit_planner::{ChangeRefused, ManualDrain, ServiceHealth};
 use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::{has_unknown_tasks, health_of_services};
 use crate::follow::not_converged;
 use crate::state::commit::refused;
-use crate::{ClusterView, Operator, Result, Review};
+use crate::{ClusterView, Operator, Order, Progress, Result, Review};
 
-/// Time until a node gets an order about its traffic: a round of the leader, and a report.
-const ORDER_ARRIVES: Duration = Duration::from_secs(5);
+/// State of an ordered drain.
+enum DrainProgress {
+    /// With the services that lack tasks because of it.
+    Done(Vec<ServiceShortage>),
+    /// With the reason.
+    Waiting(String),
+}
 
 impl Operator {
     /// Forecasts the drain of `address`. The `moving` services leave their data. Changes nothing.
     ///
     /// # Errors
-    /// Those of [`Self::set_availability`].
+    /// If no manager answers, the address has no node, Kit controls its availability, or no other
+    /// node accepts tasks.
     pub async fn review_drain(
         &self,
         address: &Address,
@@ -43,108 +49,84 @@ impl Operator {
         Ok(review)
     }
 
-    /// Sets the availability of the node of `address`. After a drain, waits up to `time_limit`
-    /// until its tasks run elsewhere, and returns the services with tasks that no other node fits.
-    /// A service with data waits for the node, unless it is in `data_loss`.
+    /// Orders the drain of `address`, and waits up to `time_limit` until its tasks run elsewhere.
+    /// Returns the services with tasks that no other node fits.
     ///
     /// # Errors
-    /// If no manager answers, the address has no node, Kit controls its availability, no other node
-    /// accepts tasks, or time is over.
-    pub async fn set_availability(
+    /// If the order is refused or cancelled, a service does not recover, or time is over.
+    pub async fn drain(
         &self,
         address: &Address,
-        availability: Availability,
-        data_loss: &BTreeSet<String>,
+        consent: &Consent,
         time_limit: Duration,
+        progress: &dyn Progress,
     ) -> Result<Vec<ServiceShortage>> {
         let mut poller = self.poller(time_limit);
-        let mut broken_before = None;
-        let mut paused_at = None;
+        let view = self.view_with_contents(None).await?;
+        self.changeable_node(&view, address, Drain)?;
+        let services = health_of_services(view.require_swarm()?).unwrap_or_default();
+        let broken =
+            BTreeMap::from_iter(services.iter().map(|it| (&*it.service.name, it.broken())));
+        self.order(&Order::Drain(address.clone()), consent).await?;
+        loop {
+            let why = match self.view(None).await {
+                Ok(view) => match drain_progress(&view, address, &broken)? {
+                    DrainProgress::Done(lacking) => return Ok(lacking),
+                    DrainProgress::Waiting(why) => why,
+                },
+                Err(error) => error.in_one_line(),
+            };
+            progress.waits_for(&format!("{address}: {why}"));
+            if !poller.wait().await {
+                let why = format!("{address} after {} s: {why}", time_limit.as_secs());
+                return Err(not_converged(why).with_help(format!(
+                    "the order stays; `kitc status` shows its progress, and `kitc drain {address} --undo` cancels it"
+                )));
+            }
+        }
+    }
+
+    /// Cancels the order to drain `address`, and lets its node accept tasks. That stops no task, so
+    /// it needs no controller, unless one has begun the drain.
+    ///
+    /// # Errors
+    /// If no manager answers, the address has no node, Kit controls its availability, or
+    /// `time_limit` is over.
+    pub async fn undo_drain(&self, address: &Address, time_limit: Duration) -> Result<()> {
+        let cancel = |state: &ClusterState| {
+            let mut next = state.clone();
+            next.drains.remove(address);
+            Ok(next)
+        };
+        let was_ordered = !self.change_state(None, None, &cancel).await?.unchanged;
+        let mut poller = self.poller(time_limit);
         loop {
             let reached = self.reach_for(None).await?;
-            let view = self.view_with_contents(None).await?;
-            let node = self.changeable_node(&view, address, availability)?;
-            let (swarm, guard) = (view.require_swarm()?, &self.require_state(&view)?.guard);
-            let known = health_of_services(swarm).filter(|_| !has_unknown_tasks(swarm));
-            let services = known.as_deref().unwrap_or_default();
-            let mut harmed = Vec::new();
-            if known.is_some() {
-                let broken: &BTreeMap<_, _> = broken_before.get_or_insert_with(|| {
-                    services
-                        .iter()
-                        .map(|health| (health.service.name.clone(), health.broken()))
-                        .collect()
-                });
-                harmed.extend(services.iter().filter(|health| {
-                    health.is_guarded()
-                        && broken
-                            .get(&health.service.name)
-                            .is_some_and(|before| health.missing() > *before)
-                }));
-            }
-            let (drains, is_set) = (availability == Drain, node.availability == availability);
-            let moving = services
-                .iter()
-                .find(|health| drains && !is_set && health.must_leave(&node.id));
-            if !guard.pinning && services.iter().any(|health| health.service.pin.is_some()) {
-                // The controller removes the pins when the tasks are back.
-                let set_flag = |state: &ClusterState| {
-                    let mut next = state.clone();
-                    next.guard.pinning = true;
-                    Ok(next)
-                };
-                self.change_state(None, None, &set_flag).await?;
-            }
-            // The leader takes the floating IP from a paused node.
-            let group = view.committed().and_then(|spec| spec.group_of(address));
-            let readiness = group.and_then(|group| group.readiness);
-            let keeps_ip = readiness.is_some_and(|readiness| {
-                let paused_for = (node.availability == Pause)
-                    .then(|| paused_at.get_or_insert_with(Instant::now).elapsed());
-                drains
-                    && !is_set
-                    && readiness.floating_ip.is_some()
-                    && paused_for < Some(ORDER_ARRIVES + readiness.delay)
-            });
-            let request = pin_request(&view, node, data_loss)
-                .filter(|_| drains)
-                .or_else(|| match moving {
-                    _ if keeps_ip => {
-                        (node.availability == Active).then(|| set_availability(node, Pause))
-                    }
-                    Some(_) => move_request(node, services),
-                    None => next_request(node, availability, services),
-                });
-            let pending = if known.is_none() && !is_set {
-                "the tasks of services are not known".to_owned()
-            } else if moving.is_some() && guard.moving {
-                // The controller would take the move back.
-                "it waits for an update that moves services".to_owned()
-            } else if let Some(action) = request {
-                self.record_command_at(&reached).await;
-                self.send_to_swarm(&reached, address, action)
-                    .await
-                    .unwrap_or_else(|| "the change is not confirmed".to_owned())
-            } else if keeps_ip {
-                "it is paused, and the floating IP leaves it".to_owned()
-            } else if let Some(health) = moving {
-                format!("it is paused, and {}", health.failed_move())
-            } else if !drains {
-                return Ok(Vec::new());
-            } else if known.is_none() {
-                "it gets no new tasks, but the tasks of services are not known".to_owned()
-            } else if node.running_tasks > 0 {
-                format!(
-                    "it gets no new tasks, but still runs {}",
-                    node.running_tasks
-                )
-            } else if let Some(health) = harmed
-                .iter()
-                .find(|health| health.missing() > lasting_shortage(health))
-            {
-                format!("it has no tasks, but {}", health.shortage())
-            } else {
-                return Ok(harmed.iter().map(|health| health.shortage()).collect());
+            let view = self.view(None).await?;
+            let node = self.changeable_node(&view, address, Active)?;
+            let pending = match self.require_state(&view)?.intent(address) {
+                Some(operation)
+                    if was_ordered || matches!(operation.phase, Phase::Evict | Phase::Undo) =>
+                {
+                    "its drain is cancelled, but the leader still works on it".to_owned()
+                }
+                Some(_) => {
+                    let why = format!(
+                        "cannot change {address}: Kit is creating, updating or repairing it; try again when it is ready"
+                    );
+                    return Err(OperatorError::new(codes::CHANGE_REFUSED, why));
+                }
+                None if node.availability == Active => return Ok(()),
+                None => {
+                    let action = Action::SetAvailability {
+                        node: node.id.clone(),
+                        version: node.version,
+                        availability: Active,
+                    };
+                    self.record_command_at(&reached).await;
+                    let failure = self.send_to_swarm(&reached, address, action).await;
+                    failure.unwrap_or_else(|| "the change is not confirmed".to_owned())
+                }
             };
             if !poller.wait().await {
                 let why = format!("{address} after {} s: {pending}", time_limit.as_secs());
@@ -183,11 +165,6 @@ impl Operator {
                 "it has lost a disk with data, and stays drained; see `kitc explain KIT7110`",
             ));
         }
-        if state.intent(address).is_some() {
-            return Err(cannot(
-                "Kit is creating, updating or repairing it; try again when it is ready",
-            ));
-        }
         let (own, others): (Vec<&Node>, _) = nodes
             .iter()
             .partition(|node| node.address.as_ref() == Some(address));
@@ -195,7 +172,14 @@ impl Operator {
             .into_iter()
             .max_by_key(|node| node.state == NodeState::Ready);
         let node = node.ok_or_else(|| cannot("it is not a node of the Swarm"))?;
-        let accepts = |node: &Node| node.state == NodeState::Ready && node.availability == Active;
+        let accepts = |node: &Node| {
+            node.state == NodeState::Ready
+                && node.availability == Active
+                && node
+                    .address
+                    .as_ref()
+                    .is_none_or(|it| !state.drains.contains(it))
+        };
         let of_file = group.availability_of(address);
         match wanted {
             _ if of_file != Active && of_file != wanted => Err(cannot(
@@ -220,85 +204,56 @@ const fn lasting_shortage(health: &ServiceHealth<'_>) -> u32 {
     }
 }
 
-/// Returns the next request that moves the services which start first off `node`. The node is
-/// paused during the move.
-fn move_request(node: &Node, services: &[ServiceHealth<'_>]) -> Option<Action> {
-    if node.availability == Active {
-        return Some(set_availability(node, Pause));
-    }
-    let service = services
-        .iter()
-        .filter(|health| health.must_leave(&node.id))
-        .map(|health| health.service)
-        .find(|service| {
-            !service.is_leaving(&node.id) && (!service.is_updating || service.leaving.is_some())
-        })?;
-    Some(service.action(ServiceChange::LeaveNode(node.id.clone())))
-}
-
-/// Returns the next request that gives `node` the `wanted` availability, in the order of an update.
-fn next_request(
-    node: &Node,
-    wanted: Availability,
-    services: &[ServiceHealth<'_>],
-) -> Option<Action> {
-    let change = (node.availability != wanted).then(|| set_availability(node, wanted));
-    let mut moved = services.iter().map(|health| health.service);
-    if wanted == Drain {
-        let service = moved.find(|service| service.is_leaving(&node.id));
-        return change.or(service.map(|service| service.action(ServiceChange::Restore)));
-    }
-    // On an active node, Docker would stop the task that the service's temporary constraint
-    // excludes. A move that turns back excludes other nodes than the paused one.
-    let is_moved = |service: &&SwarmService| {
-        let leaves = service.leaving.iter().flatten().next().is_some();
-        service.is_leaving(&node.id)
-            || (leaves && node.availability == Pause && service.has_task_on(&node.id))
+/// Returns the state of the drain of `address`. `broken` has the number of tasks that each service
+/// lacked before it.
+fn drain_progress(
+    view: &ClusterView,
+    address: &Address,
+    broken: &BTreeMap<&str, u32>,
+) -> Result<DrainProgress> {
+    let waiting = |why: &str| Ok(DrainProgress::Waiting(why.to_owned()));
+    let (Some(state), Ok(swarm)) = (view.state(), &view.swarm) else {
+        return waiting("no Swarm leader answers");
     };
-    match moved.find(is_moved) {
-        // While Docker stops the successors, a request without an effect is repeated.
-        Some(service) => Some(service.end_of_move().map_or_else(
-            || set_availability(node, node.availability),
-            |change| service.action(change),
-        )),
-        None => change,
+    if state.drains.contains(address) {
+        if let Some(ServiceHarm {
+            address: at,
+            shortage,
+        }) = &state.guard.stopped
+        {
+            let why = format!("all drains have stopped at {at}: {shortage}");
+            return Err(not_converged(why).with_help(format!(
+                "`kitc resume {at}` tries again; `kitc drain {address} --undo` cancels the order"
+            )));
+        }
+        let mut conditions = view.leader_conditions().iter();
+        let is_own = |it: &Address| it == address || it.as_str() == address.group();
+        return match conditions.find(|it| it.address.as_ref().is_none_or(is_own)) {
+            Some(blocked) => waiting(&blocked.reason.to_string()),
+            None => waiting("the leader's controller has yet to drain it"),
+        };
     }
-}
-
-/// Returns the next request that lets the services with data on `node` wait for it, except those in
-/// `data_loss`. The node is paused first, because the controller removes a pin on an active node.
-fn pin_request(view: &ClusterView, node: &Node, data_loss: &BTreeSet<String>) -> Option<Action> {
-    let (swarm, spec) = (view.swarm.as_ref().ok()?, view.committed()?);
-    swarm.workload.services().iter().find_map(|service| {
-        if data_loss.contains(&service.name) {
-            return service
-                .is_pinned_to(&node.id)
-                .then(|| service.action(ServiceChange::Restore));
-        }
-        if !needs_pin(service, node, swarm, spec) {
-            return None;
-        }
-        if node.availability == Active {
-            return Some(set_availability(node, Pause));
-        }
-        let is_pinned = service
-            .pin
-            .as_ref()
-            .is_some_and(|pin| pin.max_per_node <= Some(1));
-        (!is_pinned).then(|| {
-            service.action(ServiceChange::Pin(pin_in_place(
-                service,
-                swarm,
-                Generation(0),
-            )))
-        })
-    })
-}
-
-fn set_availability(node: &Node, availability: Availability) -> Action {
-    Action::SetAvailability {
-        node: node.id.clone(),
-        version: node.version,
-        availability,
+    let nodes = swarm.nodes_of(address);
+    let node = nodes.max_by_key(|node| node.state == NodeState::Ready);
+    let Some(node) = node.filter(|node| node.availability == Drain) else {
+        let why = format!("{address} is not drained: another change has ended the order");
+        return Err(not_converged(why).with_help("`kitc history --commands` shows which"));
+    };
+    let Some(mut harmed) = health_of_services(swarm).filter(|_| !has_unknown_tasks(swarm)) else {
+        return waiting("it gets no new tasks, but the tasks of services are not known");
+    };
+    harmed.retain(|health| {
+        let before = broken.get(&*health.service.name);
+        health.is_guarded() && before.is_some_and(|before| health.missing() > *before)
+    });
+    match (
+        node.running_tasks,
+        harmed.iter().find(|it| it.missing() > lasting_shortage(it)),
+    ) {
+        (0, None) => Ok(DrainProgress::Done(
+            harmed.iter().map(|it| it.shortage()).collect(),
+        )),
+        (0, Some(health)) => waiting(&format!("it has no tasks, but {}", health.shortage())),
+        (tasks, _) => waiting(&format!("it gets no new tasks, but still runs {tasks}")),
     }
 }

@@ -15,6 +15,8 @@ pub enum Order {
     Reboot(Vec<Address>, Option<Maintenance>),
     /// An empty volume for a member, if its own is lost or unusable.
     NewVolume(Address),
+    /// The tasks of a member or slot leave its node. [`Operator::review_drain`] forecasts that.
+    Drain(Address),
     /// Nothing new: the changes that are on hold.
     Continue,
 }
@@ -37,6 +39,7 @@ impl Order {
                 };
                 kit_planner::resume(state, spec, &approval)
             }
+            Self::Drain(address) => kit_planner::order_drain(state, spec, address),
             Self::Continue => Ok(state.clone()),
         }
         .map_err(refused)

@@ -46,7 +46,7 @@ fn restore_warning(swarm: &SwarmView, state: &ClusterState) -> Option<String> {
     }
     let service = services().find(|service| service.leaving.is_some() && !state.guard.moving)?;
     Some(format!(
-        "service {} has temporary settings from `kitc drain`; if that has ended early, run it again",
+        "service {} still has Kit's temporary settings for a drain; deploying its stack removes them",
         service.name
     ))
 }

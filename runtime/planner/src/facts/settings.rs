@@ -1,6 +1,6 @@
 //! Facts about the labels and the availability that a node must get.
 
-use kit_model::{Availability, Node, SwarmService};
+use kit_model::{Availability, Node, Phase, SwarmService};
 
 use crate::facts::Facts;
 use crate::facts::member::MemberContext;
@@ -15,7 +15,24 @@ impl<'s> Facts<'s> {
         member: &MemberContext<'s>,
         node: &Node,
     ) -> Option<Availability> {
+        if self.is_drain_ordered(member, node) {
+            return (node.availability != Availability::Drain).then_some(Availability::Drain);
+        }
         wanted_availability(member.group, &member.address, node)
+    }
+
+    /// True if an order of `kitc drain` applies now. Another operation of the member comes first,
+    /// and so do a hold and an availability of the file.
+    pub(crate) fn is_drain_ordered(&self, member: &MemberContext<'s>, node: &Node) -> bool {
+        let address = &member.address;
+        self.state.drains.contains(address)
+            && !self.state.is_held(address)
+            && self
+                .state
+                .intent(address)
+                .is_none_or(|it| it.phase == Phase::Evict)
+            && member.group.availability_of(address) == Availability::Active
+            && !node.labels.contains_key(NO_TASKS)
     }
 
     /// Returns why a node gets `availability`, for the log.
@@ -25,6 +42,9 @@ impl<'s> Facts<'s> {
         availability: Availability,
     ) -> &'static str {
         match availability {
+            Availability::Drain if self.state.drains.contains(&member.address) => {
+                "an operator has ordered it"
+            }
             _ if member.group.nodes.contains_key(&member.address) => {
                 "the file sets its availability"
             }
@@ -41,7 +61,7 @@ impl<'s> Facts<'s> {
     /// True if a node must be drained and stay so, whether it is drained already or not.
     pub(crate) fn will_drain(&self, member: &MemberContext<'s>, node: &Node) -> bool {
         member.group.availability_of(&member.address) == Availability::Drain
-            || self.wanted_availability(member, node) == Some(Availability::Drain)
+            || self.is_drain_ordered(member, node)
     }
 
     /// True if the settings of the file may stop tasks on `node`.

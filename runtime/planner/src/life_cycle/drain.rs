@@ -170,7 +170,6 @@ pub(super) fn pause_for_moves<'s>(
         );
         return Ok(Some((Availability::Pause, why)));
     }
-    // `kitc drain` may have begun the move.
     plan.state_mut().guard.moving = true;
     for service in moving
         .iter()

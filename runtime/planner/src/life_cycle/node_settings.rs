@@ -12,6 +12,7 @@ use crate::life_cycle::tasks::wait_for_services;
 use crate::life_cycle::undo;
 use crate::observation::node_settings::wanted_labels;
 use crate::reconcile_state::timers::Timer;
+use crate::scheduling::placement::{may_stay, needs_pin};
 use crate::step::{Progress, StepResult, wait_until};
 
 /// Gives a node its labels and its availability, or begins phase `Evict` if those stop tasks.
@@ -27,7 +28,9 @@ pub(super) fn change_node<'s>(
     if facts.has_wanted_settings(member, node) {
         return Ok(Progress::Done);
     }
-    let permit = match facts.stops_tasks(member, node) {
+    // An empty node may hold the floating IP, or be the place for the tasks of a wave.
+    let is_ordered = facts.is_drain_ordered(member, node) && facts.evicts_tasks(member, node);
+    let permit = match facts.stops_tasks(member, node).map(|it| it || is_ordered) {
         // The open operation ends first.
         Ok(true) if plan.next_state.operations.contains_key(address) => return Ok(Progress::Done),
         Ok(true) if plan.operation(address).is_none() => {
@@ -68,7 +71,10 @@ fn admit<'m, 's>(
         .admit(Disruption::new(harm, Cause::Update, member).of_node(node))?;
     if facts.evicts_tasks(member, node) {
         let is_evicted = |service: &SwarmService| {
-            facts.evicts(member, node, service) && !facts.may_leave(service, node)
+            // No pin helps a service that can only wait for the end of an operator's drain.
+            let only_waits = may_stay(service, node, facts.spec)
+                && !needs_pin(service, node, facts.swarm, facts.spec);
+            !only_waits && facts.evicts(member, node, service) && !facts.may_leave(service, node)
         };
         pin_services(plan, &member.address, node, is_evicted)?;
     }

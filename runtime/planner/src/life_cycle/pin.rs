@@ -322,10 +322,9 @@ fn is_awaited<'s>(facts: &'s Facts<'s>, service: &SwarmService, id: &NodeId) -> 
         return true;
     };
     let returns = may_stay(service, node, facts.spec)
-        && node
-            .address
-            .as_ref()
-            .is_some_and(|address| facts.spec.has_volume(address));
+        && node.address.as_ref().is_some_and(|address| {
+            facts.spec.has_volume(address) && !facts.state.drains.contains(address)
+        });
     let accepts = node.is_ready()
         && node.availability == Availability::Active
         && service.fits(node)

@@ -211,6 +211,36 @@ pub fn pause_member(
     })
 }
 
+/// Returns the cluster state with an operator's order to drain a node. `spec` is the committed
+/// revision.
+///
+/// # Errors
+/// When the cluster is being destroyed, the node does not exist, it or the cluster is paused, or
+/// too many orders are open.
+pub fn order_drain(
+    state: &ClusterState,
+    spec: &Spec,
+    address: &Address,
+) -> Result<ClusterState, ChangeRefused> {
+    let mut next = changeable(state)?;
+    check_exists(address, spec.contains(address))?;
+    next.drains.insert(address.clone());
+    let why = match () {
+        // The order would surprise the operator at the end of the pause.
+        () if state.paused.is_some() => "the cluster is paused; run `kitc resume` first",
+        () if state.paused_members.contains_key(address) => {
+            "it is paused; resume it, drain it, and then pause it again"
+        }
+        () if next.size() > order_limit(spec, address) => "too many orders are open",
+        () => return Ok(next),
+    };
+    Err(ChangeRefused::NotPossible {
+        address: address.clone(),
+        verb: "drained",
+        why,
+    })
+}
+
 /// Returns the cluster state with an operator's order to do `work` on a host, or on each host of a
 /// group. It replaces an earlier order. Without `work`, the operator's orders for them end.
 ///

@@ -108,6 +108,7 @@ pub fn begin_restore(state: &ClusterState, generation: Generation) -> ClusterSta
     }
     next.maintenance.clear();
     next.paused_members.clear();
+    next.drains.clear();
     next.failures.clear();
     next.redeemed.clear();
     next.tokens_used.clear();

@@ -43,6 +43,7 @@ fn is_changing(plan: &PlanBuilder<'_>, address: &Address) -> bool {
             || services.any(|service| service.is_pinned_to(&node.id))
     };
     plan.operation(address).is_some()
+        || plan.next_state.drains.contains(address)
         || plan.is_outdated(&member)
         || member
             .observed

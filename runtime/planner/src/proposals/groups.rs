@@ -190,7 +190,7 @@ pub(crate) fn repair_and_update_slots<'s>(plan: &mut PlanBuilder<'s>, group: &'s
             .observed
             .live()
             .any(|machine| facts.inventory.ending.contains(&machine.id));
-        if is_healthy_slot(&slot) && !is_ending {
+        if is_healthy_slot(&slot) && !is_ending && !(is_idle && state.drains.contains(&address)) {
             healthy += u32::from(!is_single);
             if is_single {
                 broken.push(slot);

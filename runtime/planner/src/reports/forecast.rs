@@ -68,7 +68,7 @@ pub struct EndedContainer {
     pub is_deleted: bool,
 }
 
-/// Drain by an operator, which the cluster state does not record.
+/// Drain that an operator is about to order.
 #[derive(Debug, Clone, Copy)]
 pub struct ManualDrain<'a> {
     pub address: &'a Address,

@@ -169,7 +169,12 @@ pub(crate) fn runs_with_data_on(service: &SwarmService, node: &Node) -> bool {
 
 /// True if Docker could start the task of `node` on another node, away from its data.
 #[must_use]
-pub fn needs_pin(service: &SwarmService, node: &Node, swarm: &SwarmView, spec: &Spec) -> bool {
+pub(crate) fn needs_pin(
+    service: &SwarmService,
+    node: &Node,
+    swarm: &SwarmView,
+    spec: &Spec,
+) -> bool {
     let could_take = |other: &Node| {
         let is_full = service.max_per_node == Some(1) && service.has_task_on(&other.id);
         other.id != node.id
@@ -189,7 +194,11 @@ pub fn needs_pin(service: &SwarmService, node: &Node, swarm: &SwarmView, spec: &
 
 /// Returns the pin that keeps all tasks of `service` where they are, or where they wait to return.
 #[must_use]
-pub fn pin_in_place(service: &SwarmService, swarm: &SwarmView, generation: Generation) -> Pin {
+pub(crate) fn pin_in_place(
+    service: &SwarmService,
+    swarm: &SwarmView,
+    generation: Generation,
+) -> Pin {
     let former = service.pin.as_ref().filter(|_| lacks_placed_tasks(service));
     let mut nodes = former.map_or_else(BTreeMap::new, |pin| pin.nodes.clone());
     let mut most_per_node = former.map_or(1, |pin| pin.most_per_node);

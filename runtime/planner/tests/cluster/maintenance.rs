@@ -73,6 +73,7 @@ impl TestCluster {
                     self.inventory.maintenance.remove(&id);
                 }
             }
+            "drain" => _ = self.state.drains.insert(address),
             "pause" => _ = self.state.paused_members.insert(address, "new disk".into()),
             _ => {
                 let availability = match words[2] {

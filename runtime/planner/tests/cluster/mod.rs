@@ -676,7 +676,7 @@ impl TestCluster {
                 );
             }
             "idle" => self.inventory.busy.clear(),
-            "hosts" | "reboot" | "window" | "maintenance" | "pause" | "settings" => {
+            "hosts" | "reboot" | "window" | "maintenance" | "pause" | "drain" | "settings" => {
                 self.apply_maintenance(&words)
             }
             "reports" => {
@@ -1645,6 +1645,9 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
         {
             let _ = writeln!(text, "  {group}: {revision} is good");
         }
+    }
+    for address in before.drains.difference(&after.drains) {
+        let _ = writeln!(text, "  {address}: the order to drain it ends");
     }
     if before.guard.excused != after.guard.excused {
         let _ = writeln!(text, "  excused services: {}", after.guard.excused.len());

@@ -119,11 +119,11 @@ pub enum ChangeRefused {
         /// Given address.
         address: Address,
     },
-    /// A member cannot be paused or replaced, or a group or member cannot be rebooted.
+    /// A member cannot be paused, drained or replaced, or a group or member cannot be rebooted.
     #[error("{address} cannot be {verb}: {why}")]
     NotPossible {
         address: Address,
-        /// "paused", "replaced" or "rebooted".
+        /// "paused", "drained", "replaced" or "rebooted".
         verb: &'static str,
         why: &'static str,
     },
