@@ -12,8 +12,27 @@ fn is_unprintable(character: char) -> bool {
     commands || order || matches!(character, '\u{2028}' | '\u{2029}')
 }
 
-/// Escapes unprintable characters.
+/// True if GitHub Actions may take this line of a log for a command. An IPv6 address has only one
+/// `::`.
+fn is_workflow_command(line: &str) -> bool {
+    let rest = line.trim_start().strip_prefix("::");
+    rest.is_some_and(|rest| rest.contains("::"))
+}
+
+/// Escapes unprintable characters, and the start of each line that looks like a command for CI.
 pub(crate) fn printable(text: &str) -> Cow<'_, str> {
+    let text = with_escapes(text);
+    if !text.lines().any(is_workflow_command) {
+        return text;
+    }
+    let escape = |line: &str| match is_workflow_command(line) {
+        true => line.replacen(':', "\\u{3a}", 1),
+        false => line.to_owned(),
+    };
+    text.split_inclusive('\n').map(escape).collect()
+}
+
+fn with_escapes(text: &str) -> Cow<'_, str> {
     if !text.contains(is_unprintable) {
         return Cow::Borrowed(text);
     }

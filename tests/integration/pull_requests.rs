@@ -945,3 +945,11 @@ fn search_follows_no_link_out_of_a_directory_without_git() {
     repository.link("params.json", "/dev/null");
     assert_outcome(repository.kitc("check ."), 1, &["leads out of the project"]);
 }
+
+#[test]
+fn quoted_line_does_not_look_like_a_workflow_command() {
+    let repository = Repository::new();
+    repository.write("a.kit", "let a   = sh\"\"\"\n::marker::\n\"\"\"\n");
+    let result = repository.kitc("fmt --check a.kit");
+    assert_outcome(result, 1, &["\\u{3a}:marker::"]);
+}
