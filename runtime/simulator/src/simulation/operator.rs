@@ -405,6 +405,7 @@ impl Simulation {
                 (next != *state).then(|| (next, "orders a reboot of all hosts".to_owned()))
             }
             Change::Order(member, snapshot) => {
+                self.note_replacement(member);
                 let next = order(
                     state,
                     &committed,

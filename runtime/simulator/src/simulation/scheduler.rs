@@ -285,7 +285,10 @@ impl Simulation {
     /// Deploys services, unless the Swarm has some.
     pub(super) fn deploy(&mut self, stack: &[StackService]) {
         if self.scheduler.is_empty() {
-            self.scheduler = Scheduler::new(stack, self.cluster.node_size());
+            self.scheduler = Scheduler {
+                scaling: std::mem::take(&mut self.scheduler.scaling),
+                ..Scheduler::new(stack, self.cluster.node_size())
+            };
             self.touch_traffic();
             self.schedule_tasks();
         }

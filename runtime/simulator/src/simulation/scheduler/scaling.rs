@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kit_model::{
-    Address, Autoscale, Availability, Condition, Constraint, GroupSpec, NODE_LABELS,
+    Address, Autoscale, Availability, Condition, Constraint, GroupSpec, NODE_LABELS, Node,
     NodeAttributes, ServiceMode, TaskState, Timestamp,
 };
 use kit_sim::SimNode;
@@ -27,6 +27,8 @@ pub(super) struct ScalingWatch {
     /// Time since which each replica waits for a new node, by the position of its service.
     waiting: BTreeMap<(usize, Slot), Timestamp>,
     groups: BTreeMap<String, GroupWatch>,
+    /// Time of the operator's last `kitc replace` for each member or slot.
+    ordered: BTreeMap<Address, Timestamp>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -42,6 +44,14 @@ struct GroupWatch {
 }
 
 impl Simulation {
+    /// Records that the operator orders a new machine, for which a node leaves and returns.
+    pub(in crate::simulation) fn note_replacement(&mut self, address: &Address) {
+        self.scheduler
+            .scaling
+            .ordered
+            .insert(address.clone(), self.at);
+    }
+
     /// Checks I34.
     pub(in crate::simulation) fn check_scaling(&mut self) {
         if self.ranges().next().is_some() && !self.scheduler.is_empty() {
@@ -116,21 +126,28 @@ impl Simulation {
                 .is_some_and(|(machine, group)| machine.ownership.content == group.content);
             node.healthy && (is_current || self.wanted.members.contains_key(&node.address))
         };
+        // A node is paused while tasks leave it for its new labels.
+        let has_labels = |node: &Node| {
+            let own = node
+                .labels
+                .iter()
+                .filter(|(name, _)| !name.starts_with("kit."));
+            let address = self.cloud.node(&node.id).map(|node| node.address);
+            let wanted = address.and_then(|it| Some(self.wanted.group_of(&it)?.labels_of(&it)));
+            wanted.is_some_and(|wanted| own.eq(wanted))
+        };
+        let is_ordered = self.scheduler.scaling.ordered.get(slot).is_some_and(|at| {
+            let mut machines = self.cloud.live_machines_at(slot);
+            // The order also applies to a machine whose request was on its way.
+            machines.any(|machine| machine.created_at <= *at + self.policy.settle_time)
+        });
         let group = self.wanted.group_of(slot);
-        let is_order = |fault: &Fault| fault.kind == FaultKind::Replace;
-        let may_be_open =
-            |(fault, target, [start, _]): (&Fault, Option<&Address>, [Timestamp; 2])| {
-                let mut machines = target
-                    .into_iter()
-                    .flat_map(|it| self.cloud.live_machines_at(it));
-                is_order(fault)
-                    && machines.any(|machine| machine.created_at <= start + REACTION_TIME)
-            };
         group.is_some_and(|group| group.availability_of(slot) == Availability::Active)
+            && !is_ordered
             && self.cloud.sim_nodes().all(is_at_rest)
             && self.cloud.live_machines_at(slot).count() == 1
             && self.wanted.members.keys().all(|it| self.is_healthy(it))
-            && !self.begun_faults().any(may_be_open)
+            && self.cloud.true_nodes().nodes.iter().all(has_labels)
     }
 
     /// True if no fault, command or change of the load has come since Kit decided what it did at
