@@ -219,7 +219,10 @@ fn grow<'s>(
             Ok(index) => {
                 rooms[index].add(task);
                 is_due |= index >= known && (!waits || has_waited(service, GROW_AFTER));
-                match rooms[index].node().filter(|node| accepts_tasks(node)) {
+                match rooms[index]
+                    .node()
+                    .filter(|node| node.is_ready() && accepts_tasks(node))
+                {
                     Some(node) => why_ignored(service, node),
                     None => continue,
                 }
