@@ -168,7 +168,7 @@ pub(super) fn wait_for_services(
 }
 
 /// Returns the condition of an update whose time is over, if the service only lacks room. A stop
-/// would outlast the load that has taken the room.
+/// would outlast the load that has taken the room. A removal stops, which gives its node back.
 fn wait_for_room(
     plan: &mut PlanBuilder<'_>,
     address: &Address,
@@ -178,7 +178,7 @@ fn wait_for_room(
     let update = facts
         .state
         .intent(address)
-        .filter(|open| open.is_update())?;
+        .filter(|_| facts.spec.contains(address))?;
     let health = facts
         .services()
         .ok()?

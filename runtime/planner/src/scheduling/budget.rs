@@ -127,12 +127,12 @@ impl<'a> ServiceHealth<'a> {
         self.missing().saturating_sub(self.coming)
     }
 
-    /// True if nodes fit it, and each task that it lacks beyond the `excused` ones waits for room
-    /// on them or has just got that.
+    /// True if each task that it lacks beyond the `excused` ones waits for room or has just got that.
+    /// False if it was complete, and no node fits it any more.
     pub(crate) fn lacks_only_room(&self, excused: u32) -> bool {
         self.service.needs_room()
             && self.unplaced > 0
-            && !self.destinations.is_empty()
+            && (excused > 0 || !self.destinations.is_empty())
             && self.broken().saturating_sub(self.unplaced) <= excused
     }
 
