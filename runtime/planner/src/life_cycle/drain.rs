@@ -159,6 +159,8 @@ pub(super) fn pause_for_moves<'s>(
         .services()?
         .iter()
         .filter(|health| health.must_leave(&node.id))
+        // With `--allow-outage`, a task whose successor has no room stops first.
+        .filter(|health| !(facts.state.guard.may_end && health.is_move_out_of_room()))
         .collect();
     let Some(first) = moving.first() else {
         return Ok(None);

@@ -199,11 +199,12 @@ fn wait_for_room(
         return (!left.is_zero()).then(|| waiting(left));
     }
     // The next revision may bring the room, and must not wait for this update.
-    if facts.state.guard.may_end || update.revision != facts.state.revision {
+    let goes_on = facts.state.guard.may_end || update.revision != facts.state.revision;
+    if goes_on && health.missing() > excused {
         let mut guard = plan.next_state.guard.clone();
         guard.excuse(name, health.missing());
-        let is_excused = health.missing() > excused && plan.state_mut().set_guard(guard).is_ok();
-        return is_excused.then(|| waiting(Duration::ZERO));
+        plan.state_mut().set_guard(guard).ok()?;
+        return Some(waiting(Duration::ZERO));
     }
     Some(Condition::WaitingForRoom {
         service: name.clone(),

@@ -198,6 +198,14 @@ impl<'a> ServiceHealth<'a> {
                 || self.destinations_with_room().any(|other| other.id != *node))
     }
 
+    /// True if the successor of a task waits for room, and no other one is starting.
+    pub(crate) fn is_move_out_of_room(&self) -> bool {
+        self.service.has_successor()
+            && self.service.needs_room()
+            && self.unplaced > 0
+            && self.coming == 0
+    }
+
     /// True if a task on `node` may be about to replace one on a node that the service leaves.
     pub(crate) fn may_arrive_on(&self, node: &NodeId) -> bool {
         let mut leaving = self.service.leaving.iter().flatten();
