@@ -13,6 +13,7 @@ use crate::facts::member::MemberContext;
 use crate::facts::services::failure_on_new_nodes;
 use crate::reconcile_state::timers::Timer;
 use crate::scheduling::budget::ServiceHealth;
+use crate::scheduling::placement::has_place;
 use crate::step::{Refusal, StepResult, refuse};
 
 /// Checks that the tasks of a drained node run elsewhere, before its machine is terminated. If
@@ -149,9 +150,14 @@ pub(super) fn wait_for_services(
     let harm = |health: &ServiceHealth<'_>| {
         let excused = guard.excused(&health.service.name);
         let failure = failure_on_new_nodes(health, updated).filter(|_| excused.is_none());
-        let missing = health
-            .missing()
-            .saturating_sub(if returns { health.unplaced } else { 0 });
+        // The file itself may leave a service no node, as the forecast has said.
+        let is_expected = returns
+            || (health.unplaced > 0
+                && !has_place(health.service, plan.facts.swarm, plan.facts.spec));
+        let missing =
+            health
+                .missing()
+                .saturating_sub(if is_expected { health.unplaced } else { 0 });
         failure.or_else(|| (missing > excused.unwrap_or(0)).then(|| health.shortage()))
     };
     let harmed = services

@@ -89,6 +89,16 @@ pub(crate) fn new_nodes(service: &SwarmService, swarm: &SwarmView, spec: &Spec) 
         .count()
 }
 
+/// True if `spec` has a node for `service`, or a group that can grow by one.
+pub(crate) fn has_place(service: &SwarmService, swarm: &SwarmView, spec: &Spec) -> bool {
+    swarm.nodes.iter().any(|node| may_stay(service, node, spec))
+        || spec.groups.values().any(|group| {
+            let mut addresses = group.active_nodes();
+            grows_for(service, spec, &Address::of_slot(&group.name, 1))
+                || addresses.any(|it| unmet_on_new_node(service, spec, &it, false).is_none())
+        })
+}
+
 /// True if the group of a slot grows for waiting tasks, and its new nodes fit `service`.
 pub(crate) fn grows_for(service: &SwarmService, spec: &Spec, slot: &Address) -> bool {
     let range = spec
