@@ -87,7 +87,7 @@ pub struct Scaling {
     pub undone: Option<u8>,
 }
 
-/// What the removal of a node would destroy, although other nodes have room for its tasks.
+/// Reason why autoscaling keeps a node, although other nodes have room for its tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "kebab-case")]
 pub enum KeepReason {

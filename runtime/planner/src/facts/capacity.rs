@@ -17,7 +17,7 @@ use crate::step::StepResult;
 /// that grows after it still has its node within the ten minutes of I34.
 const RETURN_WITHIN: Duration = Duration::from_secs(390);
 
-/// What tasks can expect of a member or slot.
+/// State of a member or slot as a place for tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Prospect {
     /// Its node accepts tasks.
@@ -25,7 +25,7 @@ pub(crate) enum Prospect {
     /// It gets a machine, its operation will open its node, or its node has only just failed.
     Coming,
     /// Nothing says when it accepts tasks again: a person has closed it, or it has been down for
-    /// long, for whatever reason.
+    /// long, for any reason.
     Held,
     /// Kit creates no further machine for it until an operator resumes it.
     Lost,

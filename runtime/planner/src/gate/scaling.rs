@@ -1,6 +1,6 @@
 //! Rules of the gate about the room for tasks, and about the nodes that autoscaling removes (I34).
 //!
-//! Nobody has asked for such a removal, so no consent applies to it, and it never asks for one.
+//! No operator orders such a removal, so no consent applies to it, and it never asks for one.
 
 use kit_model::{
     Address, Amount, Availability, Condition, KeepReason, Node, NodeState, ServiceMode,

@@ -255,7 +255,7 @@ impl Simulation {
             && free.room_for(service.listed.reserved) > 0
     }
 
-    /// Returns the end of the last fault during which nobody could give `group` a working node.
+    /// Returns the end of the last fault during which Kit could not give `group` a working node.
     fn growth_hindered_until(&self, group: &GroupSpec) -> Timestamp {
         let leader = self.cloud.leader();
         if leader.is_none_or(|leader| !self.wanted.is_in_manager_group(&leader)) {
