@@ -402,9 +402,9 @@ fn time_to_converge_counts_from_the_opening_of_a_window() {
         .expect("a cluster")
         .graph()
         .clone();
-    let window = serde_json::json!({"start": "01:00", 
-"length": "2h", "days": ["thu"], "time_zone": "UTC",
- "updates": true});
+    let window = serde_json::json!({
+        "days": ["thu"], "start": "01:00", "length": "2h", "time_zone": "UTC", "updates": true,
+    });
     let window = serde_json::from_value(window).expect("a value");
     graph.groups[0]
         .role

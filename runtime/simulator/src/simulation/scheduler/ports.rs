@@ -66,6 +66,24 @@ impl Simulation {
             && is_new_machine(&self.cloud, &self.cluster, node)
     }
 
+    /// True if the tasks of the service `name` fail on new machines, and one of those exists.
+    pub(in crate::simulation) fn suffers_from_image(&self, name: &str) -> bool {
+        let mut services = self.cluster.stack().iter();
+        services.any(|it| it.listed.name == name && it.fails_on_new_machines)
+            && self
+                .cloud
+                .sim_nodes()
+                .any(|node| is_new_machine(&self.cloud, &self.cluster, &node))
+    }
+
+    /// True if the image of `node` breaks a published port, so that it must get no connections.
+    pub(in crate::simulation) fn has_broken_port(&self, node: &SimNode) -> bool {
+        let breaks = |it: &crate::StackService| {
+            it.is_silent_on_new_machines || (it.fails_on_new_machines && !it.host_ports.is_empty())
+        };
+        self.cluster.stack().iter().any(breaks) && is_new_machine(&self.cloud, &self.cluster, node)
+    }
+
     /// Returns the result of a node's probe of a port of the routing mesh.
     pub(in crate::simulation) fn mesh_answers(&self, port: u16, node: &SimNode) -> bool {
         self.scheduler.services.iter().any(|service| {

@@ -116,14 +116,21 @@ impl Simulation {
                 watch.changing_since,
             )
             || self.scheduler.had_late_drain_since(since)
-            || self.has_harmful_image();
+            || self.suffers_from_image(service);
         // A range allows scale-downs, and no command precedes them.
         let is_scaled_down = |member: &&Address| {
-            !self.wanted.contains(member)
-                && self
-                    .wanted
-                    .group_of(member)
-                    .is_some_and(|it| it.autoscale.is_some())
+            self.wanted.group_of(member).is_some_and(|group| {
+                let live = self.cloud.machines().filter(|it| !it.state.is_terminal());
+                let size = live
+                    .filter(|it| it.ownership.address.group() == group.name)
+                    .count();
+                let mut own = self.cloud.live_machines_at(member);
+                group
+                    .autoscale
+                    .as_ref()
+                    .is_some_and(|range| size > range.min as usize)
+                    && own.all(|machine| machine.ownership.content == group.content)
+            })
         };
         if watch.named.contains(service)
             || watch.was_blind
@@ -262,8 +269,7 @@ impl Simulation {
         // Without a leader that can plan, the nodes keep their last orders.
         let has_orders = self.source_of_orders().is_some()
             && self.history.leader.is_some()
-            && !self.damage.had(&BLINDING, at)
-            && !self.has_harmful_image();
+            && !self.damage.had(&BLINDING, at);
         let mut overdue = None;
         for (id, agent) in &self.traffic.agents {
             let (Some(ip), address) = (agent.floating_ip(), &agent.node.address) else {
@@ -281,6 +287,7 @@ impl Simulation {
                 && !self.traffic.holders.contains_key(&ip)
                 && agent.is_reachable
                 && self.serves(address)
+                && !self.has_broken_port(&agent.node)
                 && !self.damage.was_hit(address, at);
             if could {
                 let since = before.get(id).copied().unwrap_or(at);
