@@ -65,12 +65,29 @@ impl Simulation {
     /// Records the members that have recovered after the end of their faults.
     pub(super) fn track_damage(&mut self) {
         let mut members = std::mem::take(&mut self.damage.members);
+        // The only manager keeps its quorum when it is cut off, and loses all other nodes.
+        let leader = self
+            .history
+            .leader
+            .as_ref()
+            .and_then(|it| self.cloud.newest_machine(it));
+        if leader.is_some_and(|machine| machine.is_cut_off()) {
+            for machine in self.cloud.machines() {
+                members
+                    .entry(machine.ownership.address.clone())
+                    .or_default()
+                    .is_over = false;
+            }
+        }
         for (member, hit) in members.iter_mut().filter(|(_, hit)| !hit.is_over) {
             let is_gone = || {
                 !self.wanted.contains(member)
                     && self.cloud.live_machines_at(member).next().is_none()
             };
-            if self.at >= hit.until && (self.serves(member) || is_gone()) {
+            let is_promoted = self.history.promoted.contains(member)
+                && (self.cloud.has_pending_role_change()
+                    || self.cloud.voters().iter().any(|it| it.address == *member));
+            if self.at >= hit.until && !is_promoted && (self.serves(member) || is_gone()) {
                 (hit.until, hit.is_over) = (self.at, true);
             }
         }

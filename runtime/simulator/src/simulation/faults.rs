@@ -497,7 +497,7 @@ impl Simulation {
             return;
         };
         controller.frozen_until = controller.frozen_until.max(self.at + duration);
-        self.touch_traffic();
+        self.note_freeze(member, self.at + duration);
         self.watch.note_disturbance(self.at + duration);
         if !when.is_empty() {
             self.log(

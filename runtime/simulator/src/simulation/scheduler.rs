@@ -499,8 +499,13 @@ impl Simulation {
             let group = self.history.spec().and_then(|spec| spec.group_of(address));
             let is_by_file =
                 group.is_some_and(|it| it.availability_of(address) == Availability::Drain);
-            // A repair gives a new node its settings at once.
-            (is_by_file && !self.damage.was_hit(address, at - MAX_UNNOTICED))
+            // A node that has just joined gets its settings at once.
+            let has_joined = state.intent(address).is_some_and(|intent| {
+                self.cloud
+                    .live_machines_at(address)
+                    .any(|it| it.ownership.generation == intent.generation)
+            });
+            (is_by_file && !has_joined && !self.damage.was_hit(address, at - MAX_UNNOTICED))
                 || state.operations.get(address).is_some_and(is_planned)
                 || state
                     .wave_of(address)

@@ -40,6 +40,8 @@ pub(super) struct TrafficWatch {
     named: BTreeSet<String>,
     /// True if a fault has falsified the listing for one of those forecasts.
     was_blind: bool,
+    /// End of the last freeze of a controller that gave orders.
+    leader_frozen_until: Option<Timestamp>,
     /// Floating IPs without a node, by each node that could take them, with the start of that.
     vacant_since: BTreeMap<NodeId, Timestamp>,
     /// Last time at which each member could hold its floating IP.
@@ -47,6 +49,15 @@ pub(super) struct TrafficWatch {
 }
 
 impl Simulation {
+    /// Records that the controller of `member` answers no node until this time.
+    pub(in crate::simulation) fn note_freeze(&mut self, member: &Address, until: Timestamp) {
+        if self.traffic.plans.contains_key(member) {
+            let watch = &mut self.traffic.watch;
+            watch.leader_frozen_until = Some(until).max(watch.leader_frozen_until);
+            self.touch_traffic();
+        }
+    }
+
     /// Records the forecast that the operator sees before the commit of `next`.
     pub(in crate::simulation) fn read_forecast(&mut self, next: &ClusterState) {
         if self.scheduler.is_empty() {
@@ -200,7 +211,15 @@ impl Simulation {
             .machine
             .as_ref()
             .and_then(|id| self.traffic.balancers.user_of(id));
-        let why = match (agent.readiness, agent.in_rotation_until, balancer) {
+        // A frozen leader sends no orders, and its wait for the node's confirmation has a limit.
+        let notice = agent
+            .readiness
+            .map(|it| it.delay + self.policy.report_timeout)
+            .unwrap_or_default();
+        let readiness = agent
+            .readiness
+            .filter(|_| self.traffic.watch.leader_frozen_until < Some(at - notice));
+        let why = match (readiness, agent.in_rotation_until, balancer) {
             (Some(_), None, _) => "its readiness port is open".to_owned(),
             (Some(readiness), Some(until), _) if at < until => format!(
                 "its readiness port has been closed for only {} ms of {} s",
@@ -286,6 +305,7 @@ impl Simulation {
             let could = has_orders
                 && !self.traffic.holders.contains_key(&ip)
                 && agent.is_reachable
+                && self.wanted.contains(address)
                 && self.serves(address)
                 && !self.has_broken_port(&agent.node)
                 && !self.damage.was_hit(address, at);
