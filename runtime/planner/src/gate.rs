@@ -269,6 +269,7 @@ impl<'s> Gate<'_, 's> {
             rollouts_are_over:   Begin | Drain | Evict,         Update | Removal,
             standby_is_known:    Begin | Withdraw | Drain | Terminate | HandOver | Evict, Update | Removal,
             traffic_has_left:    Drain | Terminate | HandOver | Evict, Update | Removal,
+            demotion_has_room:   Demote,                        Removal,
             election_is_safe:    Begin | Demote | HandOver,     Update | Removal,
             node_is_drained:     Terminate,                     Update | Removal | Decided,
             demotion_is_over:    Reboot | Terminate,            _,

@@ -107,3 +107,12 @@ fn each_request_fails_while_a_service_has_no_task() {
     assert!(!outage.longest.is_zero());
     assert!(outage.failed_requests >= 10 * outage.longest.as_secs());
 }
+
+#[test]
+fn demotion_waits_for_the_tasks_of_the_last_one() {
+    let mut api = service("api", ServiceMode::Replicated(3), &["node.role==manager"]);
+    (api.start_time, api.stop_time) = (Duration::from_secs(40), Duration::from_secs(1));
+    let cluster = SimulatedCluster::of_size(3, 0).expect("a cluster");
+    let run = run(cluster.with_stack(&[api]), "--resize 10s");
+    assert_eq!(run.outages[0].fewest_tasks, 2);
+}

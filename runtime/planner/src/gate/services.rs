@@ -4,13 +4,15 @@
 
 use kit_model::{
     Address, Availability, Batch, Condition, GroupSpec, Node, OperationKind, Phase, ServiceGuard,
+    TaskState,
 };
 
 use crate::facts::services::failure_on_new_nodes;
 use crate::gate::{Cause, Disruption, Gate, Harm};
+use crate::reconcile_state::timers::Timer;
 use crate::scheduling::budget::ServiceHealth;
-use crate::scheduling::placement::{may_stay, unmet_on_new_node};
-use crate::step::{Refusal, StepResult, Verdict, wait_for};
+use crate::scheduling::placement::{ends_with_demotion, may_stay, unmet_on_new_node};
+use crate::step::{Refusal, StepResult, Verdict, refuse, wait_for};
 
 impl<'s> Gate<'_, 's> {
     /// After a service was harmed, no further node is drained.
@@ -218,6 +220,35 @@ impl<'s> Gate<'_, 's> {
             Verdict::Wait
         };
         verdict.because(health.over_budget()).for_member()
+    }
+
+    /// A demotion stops the tasks that need a manager, so it waits while their services start others
+    /// (I26). A task that hangs counts only for `service_timeout`.
+    pub(super) fn demotion_has_room(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let Some(node) = disruption.node.filter(|node| node.is_healthy_voter()) else {
+            return Ok(());
+        };
+        let limit = disruption.member.group.service_timeout;
+        let is_moving = |health: &&ServiceHealth<'_>| {
+            let service = health.service;
+            (health.is_guarded() || service.is_leaving(&node.id))
+                && ends_with_demotion(service, node)
+                && service
+                    .tasks
+                    .iter()
+                    .any(|task| task.state == TaskState::Starting)
+                && !self
+                    .facts
+                    .left(Timer::Starting, &service.name, limit)
+                    .is_zero()
+        };
+        refuse(
+            self.facts
+                .services()?
+                .iter()
+                .find(is_moving)
+                .map(ServiceHealth::over_budget),
+        )
     }
 
     /// No drain ends a service permanently, unless an operator has allowed that.

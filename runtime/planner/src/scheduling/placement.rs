@@ -40,6 +40,11 @@ pub(crate) fn needs_manager_on(service: &SwarmService, node: &Node) -> bool {
     runs_with_data_on(service, node) && excludes_role(service, "worker")
 }
 
+/// True if the demotion of `node` stops a task of `service`.
+pub(crate) fn ends_with_demotion(service: &SwarmService, node: &Node) -> bool {
+    service.has_task_on(&node.id) && excludes_role(service, "worker")
+}
+
 /// True if a constraint keeps `service` off the nodes with this value of `node.role`.
 fn excludes_role(service: &SwarmService, role: &str) -> bool {
     service.constraints().any(|constraint| {

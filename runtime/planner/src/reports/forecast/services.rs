@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::observation::saturating_count;
 use crate::scheduling::budget::{ServiceHealth, service_health};
 use crate::scheduling::data::shortened;
-use crate::scheduling::placement::new_nodes;
+use crate::scheduling::placement::{ends_with_demotion, new_nodes};
 
 /// Effect of a change on the services. Jobs are left out: they get the drain time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -220,6 +220,14 @@ fn effect_on(
         + usize::from(has_successors);
     let is_other = |node: &Node| !is_removed(node) && node.id != fullest.id;
     let places = health.places(is_other, usize::from(has_successors));
+    // A demotion stops a task before its successor starts, perhaps on the next manager that goes.
+    let demoted = leaving
+        .iter()
+        .filter(|node| is_removed(node) && ends_with_demotion(health.service, node));
+    let lost = demoted.map(|node| health.tasks_on(&node.id)).sum();
+    if lost >= expected(health) {
+        return effect_of_move(health, lost, "");
+    }
     if health.service.starts_first() && places >= health.wanted {
         return None;
     }
