@@ -237,6 +237,16 @@ fn effect_on(
             false,
         ));
     }
+    if let Some(last) = replaced().find_map(|node| node.address.as_ref())
+        && staying <= 1
+        && new_nodes == 0
+        && health.destinations().any(is_removed)
+    {
+        return Some((
+            format!("({size}, only {last} remains) stops during that node's update"),
+            false,
+        ));
+    }
     if waits && health.tasks_on(&fullest.id) >= expected(health) {
         return Some((
             format!("({size}, data on {address}) stops during that node's update"),
