@@ -50,6 +50,8 @@ pub(crate) struct Traffic {
     /// Ports that the leader wants probed.
     probes: BTreeSet<u16>,
     port: ReadinessPort,
+    /// True if keepalived ran when the port was last open. It stops while that is closed.
+    has_keepalived: bool,
     /// For each probed port, when it has answered.
     answers: BTreeMap<u16, Option<Instant>>,
     /// Time of the next report. `None` for at once.
@@ -142,13 +144,16 @@ impl Traffic {
     }
 
     async fn report(&mut self, sender: &Sender<'_>) {
+        if self.port.is_open() {
+            self.has_keepalived = sender.runs_keepalived;
+        }
         let answers = self.answers.iter();
         let request = NodeRequest::Traffic {
             group: sender.group.to_owned(),
             report: TrafficReport {
                 generation: sender.generation,
                 serves: self.port.is_open(),
-                runs_keepalived: sender.runs_keepalived,
+                runs_keepalived: self.has_keepalived,
                 is_withdrawn: self.port.is_withdrawn(self.readiness),
                 ports: answers.map(|(port, at)| (*port, at.is_some())).collect(),
             },

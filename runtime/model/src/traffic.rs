@@ -109,7 +109,8 @@ pub struct TrafficReport {
     pub serves: bool,
     /// True once an order has kept that port closed for [`Readiness::delay`].
     pub is_withdrawn: bool,
-    /// True while it can take the floating IP of its group.
+    /// True if keepalived runs, or ran until the readiness port closed. With an open port, the node
+    /// can then take the floating IP of its group.
     #[serde(default)]
     pub runs_keepalived: bool,
     /// For each port that it has probed at its own address, whether a task accepts connections.

@@ -85,7 +85,7 @@ impl Agent {
     }
 
     fn can_hold(&self, ip: IpAddr) -> bool {
-        self.is_reachable && self.reported.runs_keepalived && self.floating_ip() == Some(ip)
+        self.is_reachable && self.reported.is_open && self.floating_ip() == Some(ip)
     }
 
     fn is_in_rotation(&self, at: Timestamp) -> bool {
@@ -121,7 +121,9 @@ impl Agent {
             .order
             .map_or(at >= self.started_at + WITHOUT_ORDER, |(serves, _)| serves);
         self.reported.is_open = serves && self.readiness.is_some();
-        self.reported.runs_keepalived = serves && self.floating_ip().is_some();
+        if serves {
+            self.reported.runs_keepalived = self.floating_ip().is_some();
+        }
         self.reported.is_withdrawn = self.withdrawn_at().is_some_and(|from| at >= from);
         if self.is_reachable && (serves || self.readiness.is_none()) {
             self.in_rotation_until = None;
@@ -244,6 +246,7 @@ impl Simulation {
             if machine.is_some_and(|it| it.frozen) {
                 continue;
             }
+            agent.reported.runs_keepalived &= node.machine == agent.node.machine;
             if !node.runs || !agent.node.runs || node.machine != agent.node.machine {
                 (agent.order, agent.started_at) = (None, at);
             }
@@ -252,6 +255,7 @@ impl Simulation {
         }
         agents.retain(|id, agent| {
             let before = std::mem::take(&mut agent.reported);
+            agent.reported.runs_keepalived = before.runs_keepalived;
             if agent.is_reachable {
                 agent.accept(&spec, plan, at);
             }
