@@ -117,7 +117,9 @@ pub(crate) fn plan_traffic(plan: &PlanBuilder<'_>) -> TrafficPlan {
             |machine| operation.is_some() && (plan.is_leaving(machine) || plan.yields_ip(node));
         let serves = match (machine, facts.traffic_of(node)) {
             (None, _) => None,
-            (Some(machine), _) if is_leaving(machine) => Some(false),
+            (Some(machine), _) if is_leaving(machine) => {
+                (!awaits_next_holder(plan, node)).then_some(false)
+            }
             (Some(_), None) => None,
             (Some(_), Some(_)) if has_better_peer(plan, node) => Some(false),
             (Some(_), Some(report)) if report.serves => Some(true),
@@ -138,6 +140,21 @@ pub(crate) fn plan_traffic(plan: &PlanBuilder<'_>) -> TrafficPlan {
         }
     }
     orders
+}
+
+/// True for a short time while only a leaving node can hold its floating IP. A drained peer opens
+/// its port only now, and a new leader has yet to hear from the others.
+fn awaits_next_holder(plan: &PlanBuilder<'_>, node: &Node) -> bool {
+    let facts = plan.facts;
+    let Some((ip, address)) = facts.floating_ip_of(node).zip(node.address.as_ref()) else {
+        return false;
+    };
+    // The gate waits for `report_timeout` longer than the delay, and the node needs a part of that.
+    let limit = facts.policy.report_timeout * 2 / 3;
+    facts.can_hold_ip(node)
+        && facts.peers(node, ip).any(|peer| !facts.spec.removes(peer))
+        && !facts.peers(node, ip).any(|peer| plan.keeps_ip(peer))
+        && (facts.awaits_reports(ip) || !plan.gate().notice_left(address, limit).is_zero())
 }
 
 /// True if a node must leave the floating IP of its group to another one: it is drained or

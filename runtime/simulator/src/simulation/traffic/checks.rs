@@ -288,6 +288,7 @@ impl Simulation {
         // Without a leader that can plan, the nodes keep their last orders.
         let has_orders = self.source_of_orders().is_some()
             && self.history.leader.is_some()
+            && !self.damage.had(&[FaultKind::Pause], at)
             && !self.damage.had(&BLINDING, at);
         let mut overdue = None;
         for (id, agent) in &self.traffic.agents {
