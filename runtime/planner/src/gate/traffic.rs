@@ -39,7 +39,14 @@ impl<'s> Gate<'_, 's> {
             .unwrap_or(node.availability);
         let remains = |other: &&Node| {
             other.address.as_ref().is_some_and(|address| {
-                facts.spec.contains(address)
+                // The approved outage of the only manager begins after the removal of the others.
+                let awaits_outage = member.is_manager()
+                    && facts.is_only_manager(address)
+                    && decisions.operation(address).is_some_and(|it| {
+                        !it.pending_termination.is_empty() && other.generation < Some(it.generation)
+                    });
+                !awaits_outage
+                    && facts.spec.contains(address)
                     && (other.availability == Availability::Active
                         || former != Availability::Active
                         || decisions.operation(address).is_some())

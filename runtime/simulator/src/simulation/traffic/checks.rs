@@ -238,6 +238,14 @@ impl Simulation {
         self.report_violation("I33", format!("Kit {verb} {address} while {why}"));
     }
 
+    /// True if the operator has allowed the outage of this only manager.
+    fn may_have_outage(&self, member: &Address) -> bool {
+        self.wanted.managers() == std::slice::from_ref(member)
+            && self
+                .history
+                .is_approved(&kit_model::Approval::Outage(member.clone()))
+    }
+
     fn groups_with(&self, ip: IpAddr) -> impl Iterator<Item = &GroupSpec> {
         let groups = self
             .history
@@ -267,6 +275,7 @@ impl Simulation {
         // The only node of a group has nobody to wait for.
         let other = self.cloud.sim_nodes().map(|it| it.address).find(|other| {
             other != address
+                && !self.may_have_outage(other)
                 && self
                     .groups_with(ip)
                     .any(|it| it.addresses().any(|own| own == *other))
@@ -308,6 +317,7 @@ impl Simulation {
                 && agent.is_reachable
                 && self.wanted.contains(address)
                 && self.serves(address)
+                && !self.may_have_outage(address)
                 && !self.has_broken_port(&agent.node)
                 && !self.damage.was_hit(address, at);
             if could {
