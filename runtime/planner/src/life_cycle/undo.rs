@@ -138,6 +138,25 @@ pub(super) fn restore_availability<'s>(
     node: &'s Node,
 ) -> StepResult<Progress> {
     let facts = plan.facts;
+    // A new node lacks Kit's mark, so it would keep a restriction that the file no longer has.
+    let restricts = |spec: &kit_model::Spec| {
+        spec.group_of(address)
+            .is_some_and(|it| it.availability_of(address) != Availability::Active)
+    };
+    if let Some(operation) = plan.next_state.operations.get(address)
+        && operation
+            .availability
+            .is_some_and(|it| it != Availability::Active)
+        && !node.is_recorded_as(address)
+        && !restricts(facts.spec)
+        && (facts
+            .specs
+            .get(&operation.revision)
+            .is_some_and(|it| restricts(it))
+            || facts.last_good(address.group()).is_some_and(restricts))
+    {
+        plan.state_mut().operation(address)?.availability = Some(Availability::Active);
+    }
     let former = plan
         .operation(address)
         .and_then(|operation| operation.availability);
