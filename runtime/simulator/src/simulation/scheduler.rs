@@ -209,7 +209,8 @@ impl Scheduler {
 
     /// Returns a service that has Kit's temporary settings.
     pub(super) fn changed_service(&self, cloud: &SimCloud) -> Option<&str> {
-        // A service waits for its data on a node that the file has drained, paused or relabelled.
+        // A service waits for its data on a node that the file has drained, paused or relabelled, or
+        // that other services have filled.
         let waits_for_node = |service: &RunningService| {
             let mut nodes = service.listed.pin.iter().flat_map(|pin| pin.nodes.values());
             nodes.any(|id| {
@@ -220,6 +221,7 @@ impl Scheduler {
                         .offers
                         .get(id)
                         .is_some_and(|it| !it.fits[service.index])
+                    || (service.wanted_on(id) == 0 && !service.has_room(id))
             })
         };
         // A service that no node fits stays pinned.
