@@ -232,6 +232,9 @@ impl<'a> Page<'a> {
                     DataOutcome::LostWithVolume => {
                         "LOST with its disk. The member took no task until the simulated operator gave it up [KIT7110]"
                     }
+                    DataOutcome::StartedElsewhere => {
+                        "LOST with its disk. No constraint kept Docker from starting the task on another node [KIT7110]"
+                    }
                     DataOutcome::NeedsConsent => {
                         "LOST. Kit waited until the simulated operator gave it up [KIT7096]"
                     }

@@ -181,6 +181,8 @@ pub enum DataOutcome {
     NeedsConsent,
     /// A member has lost its volume, and took no task until the simulated operator gave the data up.
     LostWithVolume,
+    /// A member has lost its volume, and Docker has started the task on another node without waiting.
+    StartedElsewhere,
 }
 
 /// Returns the services of `--deploy-data`: one for each kind of disk, and one with two copies.

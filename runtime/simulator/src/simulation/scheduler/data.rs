@@ -22,8 +22,8 @@ pub(super) struct WrittenData {
     stopped: Vec<StoppedTask>,
     /// Machines that the operator was shown with a consent.
     given_up: BTreeSet<MachineId>,
-    /// Members whose volumes it may leave behind.
-    may_leave: BTreeSet<Address>,
+    /// Members whose volumes it may leave behind, each with the end of that consent once it is known.
+    may_leave: BTreeMap<Address, Option<Timestamp>>,
     /// Cause of a loss to which the operator has consented.
     pub(super) outcome: DataOutcome,
 }
@@ -40,7 +40,7 @@ struct StoppedTask {
 
 impl WrittenData {
     fn may_move(&self, task: &StoppedTask) -> bool {
-        self.may_leave.contains(&task.address)
+        self.may_leave.contains_key(&task.address)
             || task
                 .machine
                 .iter()
@@ -110,7 +110,15 @@ impl Simulation {
         };
         let (data, address) = (&mut service.data, &loss.address);
         if loss.fate == DataFate::Replaced {
-            data.outcome = DataOutcome::LostWithVolume;
+            let has_waited = service.listed.mode == kit_model::ServiceMode::Global
+                || service
+                    .tasks
+                    .iter()
+                    .any(|task| task.state == TaskState::Unplaced);
+            data.outcome = data.outcome.max(match has_waited {
+                true => DataOutcome::LostWithVolume,
+                false => DataOutcome::StartedElsewhere,
+            });
             return service
                 .rows
                 .give_up(&address.owner().unwrap_or_else(|| address.clone()));
@@ -120,7 +128,7 @@ impl Simulation {
         data.given_up
             .extend(machines.map(|machine| machine.id.clone()));
         if loss.fate == DataFate::LeftBehind && address.slot().is_none() {
-            data.may_leave.insert(address.clone());
+            data.may_leave.insert(address.clone(), None);
             service.rows.give_up(address);
         }
     }
@@ -150,6 +158,10 @@ impl Simulation {
                     .entry(machine.clone())
                     .or_insert((actual.id.clone(), self.at));
             }
+            service
+                .data
+                .may_leave
+                .retain(|_, end| end.is_none_or(|end| self.at < end));
             for stopped in std::mem::take(&mut service.data.stopped) {
                 if service.data.may_move(&stopped) {
                     continue;
@@ -180,6 +192,14 @@ impl Simulation {
         old: Option<&ClusterState>,
         new: &ClusterState,
     ) {
+        if old.is_some_and(|old| old.revision != new.revision) {
+            // The requests of a consent may arrive after a new revision has ended it.
+            for service in &mut self.scheduler.services {
+                for end in service.data.may_leave.values_mut() {
+                    end.get_or_insert(self.at + self.policy.settle_time);
+                }
+            }
+        }
         let services = std::mem::take(&mut self.scheduler.services);
         for service in &services {
             let name = &service.listed.name;

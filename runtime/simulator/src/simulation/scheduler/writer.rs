@@ -152,16 +152,23 @@ impl Simulation {
                 .filter(|host| host.actual.healthy)
                 .filter(is_member)
             {
-                self.check_volumes(service, host);
+                let unnamed = self.unnamed_loss(service, host);
+                if unnamed > 0 && host.listed.availability == Availability::Active {
+                    let (name, address) = (&service.listed.name, &host.actual.address);
+                    let what = format!(
+                        "{address} accepts tasks, although its disk lacks {unnamed} rows of {name}"
+                    );
+                    self.report_violation("I32", what);
+                }
             }
         }
         self.scheduler.services = services;
     }
 
-    /// Checks that a member accepts no task while its volumes lack rows that it had, unless the
-    /// operator was told of them and gave them up.
-    fn check_volumes(&mut self, service: &mut RunningService, host: &Host) {
-        let (name, address) = (&service.listed.name, &host.actual.address);
+    /// Returns the number of rows that the volumes of a member had and now lack, except those that the
+    /// operator was told of and gave up.
+    fn unnamed_loss(&self, service: &mut RunningService, host: &Host) -> u64 {
+        let (address, mut missing) = (&host.actual.address, 0);
         let own = |(store, writes): &(&Store, &Writes)| {
             writes.address == *address && matches!(store.disk, DiskId::Volume(..))
         };
@@ -175,20 +182,15 @@ impl Simulation {
                 // Each node reports the names of its volumes, also a new node on an old disk.
                 service.listed.used_nodes.insert(host.listed.id.clone());
             }
-            let missing = writes.rows_after(until.unwrap_or(Timestamp::ZERO));
-            if missing > 0
-                && !writes.is_given_up
-                && host.listed.availability == Availability::Active
-            {
-                let what = format!(
-                    "{address} accepts tasks, although its disk lacks {missing} rows of {name}"
-                );
-                self.report_violation("I32", what);
+            if !writes.is_given_up {
+                missing += writes.rows_after(until.unwrap_or(Timestamp::ZERO));
             }
         }
+        missing
     }
 
-    /// Counts the rows that each service cannot read at the end of the run.
+    /// Counts the rows that each service cannot read at the end of the run, and checks that Kit has
+    /// named each lost volume, also that of a member that takes no tasks anyway.
     pub(in crate::simulation) fn count_lost_rows(&mut self) {
         if self.scheduler.is_empty() {
             return;
@@ -197,6 +199,13 @@ impl Simulation {
         self.write_rows(&hosts);
         let mut services = std::mem::take(&mut self.scheduler.services);
         for service in &mut services {
+            for host in hosts.values().filter(|host| host.actual.healthy) {
+                if self.violation.is_none() && self.unnamed_loss(service, host) > 0 {
+                    let (name, address) = (&service.listed.name, &host.actual.address);
+                    let what = format!("Kit never said that {address} has lost rows of {name}");
+                    self.report_violation("I32", what);
+                }
+            }
             let places = 0..service.listed.data.len();
             let counts = places.map(|place| self.lost_and_all_rows(service, place));
             let Some(((lost, all), outage)) = counts.max().zip(service.outage.as_mut()) else {
