@@ -32,6 +32,7 @@ pub(super) struct WrittenData {
 #[derive(Debug, Clone)]
 struct StoppedTask {
     slot: Slot,
+    at: Timestamp,
     address: Address,
     machine: Option<MachineId>,
     /// Members on which it may start again.
@@ -87,6 +88,7 @@ impl RunningService {
             });
             self.data.stopped.extend(own.map(|task| StoppedTask {
                 slot: task.slot.clone(),
+                at,
                 address: host.actual.address.clone(),
                 machine: host.actual.machine.clone(),
                 homes: homes.clone(),
@@ -176,6 +178,7 @@ impl Simulation {
                 {
                     None => service.data.stopped.push(stopped),
                     Some(address) if stopped.homes.contains(address) => {}
+                    Some(_) if self.has_lost_its_place(service, &stopped, hosts) => {}
                     Some(address) => self.report_violation(
                         "I29",
                         format!("{name} starts on {address}, away from its data"),
@@ -184,6 +187,24 @@ impl Simulation {
             }
         }
         self.scheduler.services = services;
+    }
+
+    /// True if a fault has taken the node of another replica, which now uses the data of `stopped`.
+    fn has_lost_its_place(
+        &self,
+        service: &RunningService,
+        stopped: &StoppedTask,
+        hosts: &HostsById,
+    ) -> bool {
+        let wanted = service.tasks.iter().filter(|task| task.is_wanted());
+        let mut used = wanted.filter_map(|task| task.host(hosts));
+        let mut others = stopped
+            .homes
+            .iter()
+            .filter(|home| **home != stopped.address);
+        !service.listed.has_data_per_slot()
+            && used.any(|host| host.actual.address == stopped.address)
+            && others.any(|home| self.damage.was_hit(home, stopped.at))
     }
 
     /// Checks the machines whose termination the cluster state `new` has decided.
