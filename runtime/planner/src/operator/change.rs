@@ -90,12 +90,13 @@ pub fn commit_revision(
     next.last_good = state
         .last_good
         .for_groups(groups, |group| !committed.groups.contains_key(group));
-    // A removal needs the readiness port of its group, also of one that was never complete.
+    // A removal needs the settings of its group, and `kitc resume` its name, also if the group was
+    // never complete.
     let removed = committed
         .groups
         .values()
         .filter(|group| !new.groups.contains_key(&group.name));
-    for group in removed.filter(|group| group.readiness.is_some()) {
+    for group in removed.filter(|group| group.role == kit_model::Role::Worker) {
         let groups = committed.groups.keys().chain(new.groups.keys());
         next.last_good
             .set_if_missing(&group.name, &committed.revision, groups);
