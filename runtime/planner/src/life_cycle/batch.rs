@@ -67,6 +67,10 @@ pub(crate) fn free_slots(
     let Some(surplus) = plan.facts.surplus(group).or_else(requested) else {
         return Ok(usize::MAX);
     };
+    // The removed node may have to keep the floating IP until a new one can take it.
+    if group.floating_ip().is_some() {
+        return Ok(usize::MAX);
+    }
     // A service can hold up a removal for ever, and no repair waits for a service.
     match plan.facts.services() {
         Ok([])

@@ -70,10 +70,14 @@ fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> CheckResul
         .cloud
         .machines()
         .filter(|machine| machine.ownership.address.group() == address.group());
-    // Removed machines stay as long as services need them.
+    // Removed machines stay as long as services or a floating IP need them.
     let planned = spec_of(&state.revision);
+    let floating_ip = planned
+        .as_ref()
+        .and_then(|spec| spec.group_of(address)?.floating_ip());
     let is_counted = |address: &&Address| {
-        input.history.tasks.is_none() || planned.iter().any(|spec| spec.contains(address))
+        (input.history.tasks.is_none() && floating_ip.is_none())
+            || planned.iter().any(|spec| spec.contains(address))
     };
     let slots = machines
         .filter(counts)
