@@ -202,7 +202,10 @@ fn effect_on(
             .address
             .as_ref()
             .and_then(|address| spec.group_of(address));
-        ids.contains(&node.id)
+        // A machine with the IP address of a new member goes without a successor.
+        let is_in_the_way = node.ip.is_some() && spec.members.values().any(|it| it.ip == node.ip);
+        !is_in_the_way
+            && ids.contains(&node.id)
             && !is_removed(node)
             && group.is_some_and(|group| group.max_surge.of(group.count) > 0)
     };
@@ -228,7 +231,10 @@ fn effect_on(
     if lost >= expected(health) {
         return effect_of_move(health, lost, "");
     }
-    if health.service.starts_first() && places >= health.wanted {
+    let last = replaced()
+        .find_map(|node| node.address.as_ref())
+        .filter(|_| staying <= 1 && health.destinations().any(is_removed));
+    if health.service.starts_first() && places >= health.wanted && last.is_none() {
         return None;
     }
     if staying <= 1 && !is_removed(fullest) && health.tasks_on(&fullest.id) >= expected(health) {
@@ -237,11 +243,7 @@ fn effect_on(
             false,
         ));
     }
-    if let Some(last) = replaced().find_map(|node| node.address.as_ref())
-        && staying <= 1
-        && new_nodes == 0
-        && health.destinations().any(is_removed)
-    {
+    if let Some(last) = last {
         return Some((
             format!("({size}, only {last} remains) stops during that node's update"),
             false,
