@@ -306,7 +306,10 @@ impl ReconcileState {
                 operation.generation.0,
                 now,
             );
-            if !matches!(operation.phase, Phase::Surge | Phase::Demote | Phase::Undo) {
+            // A paused leader gives no orders, so the port may still be open.
+            if state.paused.is_none()
+                && !matches!(operation.phase, Phase::Surge | Phase::Demote | Phase::Undo)
+            {
                 let level =
                     (operation.generation.0 << 1) + u64::from(operation.phase == Phase::Drain);
                 self.timers
@@ -532,8 +535,10 @@ impl ReconcileState {
 
     fn observe_wave(&mut self, seen: &Observation<'_>, wave: &Batch, observed: &ObservedState<'_>) {
         let level = (wave.generation.0 << u8::BITS) + wave.phase as u64;
-        self.timers
-            .confirm(Timer::Operation, &wave.group, level, seen.now);
+        if seen.state.paused.is_none() || wave.phase != Phase::Drain {
+            self.timers
+                .confirm(Timer::Operation, &wave.group, level, seen.now);
+        }
         let role = observed
             .spec
             .groups
