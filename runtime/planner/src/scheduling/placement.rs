@@ -201,8 +201,13 @@ pub(crate) fn needs_pin(
         && service
             .constraints()
             .all(|constraint| constraint.attribute().as_deref() == Some("node.role"));
+    let may_grow = |group: &kit_model::GroupSpec| {
+        let slot = Address::of_slot(&group.name, 1);
+        group.autoscale.is_some() && unmet_on_new_node(service, spec, &slot, false).is_none()
+    };
     runs_with_data_on(service, node)
         && (needs_only_a_role
+            || spec.groups.values().any(may_grow)
             || swarm.nodes.iter().any(could_take)
             || new_nodes(service, swarm, spec) > 0)
 }
