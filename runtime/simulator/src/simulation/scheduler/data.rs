@@ -189,7 +189,7 @@ impl Simulation {
         self.scheduler.services = services;
     }
 
-    /// True if a fault has taken the node of another replica, which now uses the data of `stopped`.
+    /// True if another replica now uses the data of `stopped`, and only a fault has left a copy unused.
     fn has_lost_its_place(
         &self,
         service: &RunningService,
@@ -197,14 +197,15 @@ impl Simulation {
         hosts: &HostsById,
     ) -> bool {
         let wanted = service.tasks.iter().filter(|task| task.is_wanted());
-        let mut used = wanted.filter_map(|task| task.host(hosts));
+        let used =
+            BTreeSet::from_iter(wanted.filter_map(|task| Some(&task.host(hosts)?.actual.address)));
         let mut others = stopped
             .homes
             .iter()
             .filter(|home| **home != stopped.address);
         !service.listed.has_data_per_slot()
-            && used.any(|host| host.actual.address == stopped.address)
-            && others.any(|home| self.damage.was_hit(home, stopped.at))
+            && used.contains(&stopped.address)
+            && others.all(|home| used.contains(home) || self.damage.was_hit(home, stopped.at))
     }
 
     /// Checks the machines whose termination the cluster state `new` has decided.

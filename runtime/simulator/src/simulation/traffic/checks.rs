@@ -195,7 +195,7 @@ impl Simulation {
 
     /// Checks that no load balancer that Kit can tell sends connections to a node.
     pub(in crate::simulation) fn check_withdrawn(&mut self, node: Option<SimNode>, verb: &str) {
-        let Some(node) = node.filter(|node| node.healthy) else {
+        let Some(node) = node.filter(|node| node.healthy && !node.impersonates) else {
             return;
         };
         let (at, address) = (self.at, &node.address);
