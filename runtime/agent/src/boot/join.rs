@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use kit_join::{Answer, JoinRequestError, PORT, Request, ask};
 use kit_model::{
-    BootDocument, BootInstant, BootReport, EnsembleOrders, EnsembleReport, Generation, Nonce,
-    SwarmPin,
+    BootDocument, BootInstant, BootReport, EnsembleOrders, EnsembleReport, Generation,
+    NewNodeReason, Nonce, SwarmPin,
 };
 use kit_system::atomic_file;
 use kit_system::clock::{Clock as _, SystemClock};
@@ -28,6 +28,9 @@ const MAX_NONCE_BYTES: usize = 1024;
 /// Pause after all managers were asked: the first one, and the maximum. Doubled each time. An
 /// election takes half a minute at most.
 const RETRY_INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(8));
+
+/// Codes of the refusals that a manager gets if the leader expects it back as its former node.
+const NEEDS_FORMER_STATE: [&str; 3] = ["not-intended", "listed", "formed"];
 
 /// Join requests of this machine.
 pub(crate) struct JoinAttempts {
@@ -187,6 +190,13 @@ impl JoinAttempts {
                     message,
                     passes,
                 }) => {
+                    let is_manager_joining = self.from.is_some() && !request.secrets;
+                    if is_manager_joining && NEEDS_FORMER_STATE.contains(&code.as_str()) {
+                        // Only a person can let it join as a new node, so the status must say that.
+                        let found = BootReport::NewNode(NewNodeReason::NoState);
+                        let report = request.clone().reporting(found);
+                        let _repeated_with_the_join = ask(manager, self.from, pin, &report).await;
+                    }
                     let why = format!("{ip}: {message} ({code})");
                     return Err(if passes {
                         NoAnswer::NotYet(why)

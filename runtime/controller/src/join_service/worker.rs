@@ -651,6 +651,9 @@ fn describe(report: &BootReport) -> (Level, &'static str, String) {
         BootReport::Health(_, Some(why)) => info("health", why),
         BootReport::Health(_, None) => info("health", "the script `health` has passed"),
         BootReport::CanRejoin => warn("machine boots normally"),
+        BootReport::NewNode(why @ kit_model::NewNodeReason::NoState) => {
+            warn(&format!("machine cannot return as its node: {why}"))
+        }
         BootReport::NewNode(why) => warn(&format!("machine does not start Docker: {why}")),
         BootReport::Refused(why) => warn(&format!("machine does not start Docker: {why}")),
         BootReport::DockerFails(why) => warn(&format!("Docker fails at every start: {why}")),
