@@ -189,7 +189,8 @@ impl Simulation {
         self.scheduler.services = services;
     }
 
-    /// True if another replica now uses the data of `stopped`, and only a fault has left a copy unused.
+    /// True if another replica now uses the data of `stopped`, and only a fault or a consent has
+    /// left a copy unused.
     fn has_lost_its_place(
         &self,
         service: &RunningService,
@@ -205,7 +206,15 @@ impl Simulation {
             .filter(|home| **home != stopped.address);
         !service.listed.has_data_per_slot()
             && used.contains(&stopped.address)
-            && others.all(|home| used.contains(home) || self.damage.was_hit(home, stopped.at))
+            && others.all(|home| {
+                used.contains(home)
+                    || service.data.may_leave.contains_key(home)
+                    || self
+                        .cloud
+                        .live_machines_at(home)
+                        .any(|it| service.data.given_up.contains(&it.id))
+                    || self.damage.was_hit(home, stopped.at)
+            })
     }
 
     /// Checks the machines whose termination the cluster state `new` has decided.

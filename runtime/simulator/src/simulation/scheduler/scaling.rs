@@ -322,7 +322,15 @@ impl Simulation {
         let scaling = &self.history.state.as_ref()?.scaling;
         let (group, _) = self.ranges().find(|(group, range)| {
             let own = scaling.get(&group.name);
-            own.is_some_and(|own| own.cooldown_from.is_some()) || self.has_idle_node(group, range)
+            // A node keeps the floating IP while another one has no room for the task behind it.
+            let lacks_port = |service: &super::RunningService| {
+                !service.settings.host_ports.is_empty()
+                    && service.tasks_in(TaskState::Unplaced).next().is_some()
+            };
+            let keeps_ip =
+                group.floating_ip().is_some() && self.scheduler.services.iter().any(lacks_port);
+            (own.is_some_and(|own| own.cooldown_from.is_some()) && !keeps_ip)
+                || self.has_idle_node(group, range)
         })?;
         Some(format!("{} has an unneeded node", group.name))
     }

@@ -40,6 +40,8 @@ pub(super) struct TrafficWatch {
     named: BTreeSet<String>,
     /// True if a fault has falsified the listing for one of those forecasts.
     was_blind: bool,
+    /// The revision before the last commit of another one, and the time of that.
+    former_file: Option<(std::sync::Arc<kit_model::Spec>, Timestamp)>,
     /// End of the last freeze of a controller that gave orders.
     leader_frozen_until: Option<Timestamp>,
     /// Floating IPs without a node, by each node that could take them, with the start of that.
@@ -60,6 +62,9 @@ impl Simulation {
 
     /// Records the forecast that the operator sees before the commit of `next`.
     pub(in crate::simulation) fn read_forecast(&mut self, next: &ClusterState) {
+        if next.revision != self.wanted.revision {
+            self.traffic.watch.former_file = Some((std::sync::Arc::clone(&self.wanted), self.at));
+        }
         if self.scheduler.is_empty() {
             return;
         }
@@ -86,13 +91,9 @@ impl Simulation {
         let mut swarm = self.cloud.true_nodes();
         self.scheduler.add_tasks(&mut swarm, true);
         let specs: Specs = self.history.specs.values().cloned().collect();
-        let seen = forecast(
-            &specs,
-            &inventory,
-            &identify_nodes(&swarm, &inventory),
-            next,
-            None,
-        );
+        let (swarm, mut next) = (identify_nodes(&swarm, &inventory), next.clone());
+        kit_planner::choose_slots(&specs, &inventory, &swarm, &mut next);
+        let seen = forecast(&specs, &inventory, &swarm, &next, None);
         if let Some(services) = seen.services {
             self.add_line(
                 crate::TimelineActor::Operator,
@@ -272,9 +273,18 @@ impl Simulation {
         let has_just_failed = |(member, at): (&Address, &Timestamp)| {
             *at >= since && self.damage.was_hit(member, since)
         };
+        // The order may be older than a commit that has given the group its other nodes back.
+        let is_new = |other: &Address| {
+            traffic
+                .watch
+                .former_file
+                .as_ref()
+                .is_some_and(|(spec, until)| *until >= since && !spec.contains(other))
+        };
         // The only node of a group has nobody to wait for.
         let other = self.cloud.sim_nodes().map(|it| it.address).find(|other| {
             other != address
+                && !is_new(other)
                 && !self.may_have_outage(other)
                 && self
                     .groups_with(ip)
