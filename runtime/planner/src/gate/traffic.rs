@@ -53,7 +53,21 @@ impl<'s> Gate<'_, 's> {
             })
         };
         let mut others = facts.peers(node, ip).filter(remains).peekable();
-        others.peek()?;
+        let is_joining = |address: Address| {
+            let other = facts.observed.member(&address);
+            let is_requested = address.slot().is_some() && decisions.operation(&address).is_some();
+            address != member.address
+                && other.nodes.is_empty()
+                && (other.has_machine() || is_requested)
+        };
+        let groups = facts
+            .spec
+            .groups
+            .values()
+            .filter(|group| group.floating_ip() == Some(ip));
+        if others.peek().is_none() && !groups.flat_map(|group| group.addresses()).any(is_joining) {
+            return None;
+        }
         let successors = member
             .ready_nodes()
             .filter(|other| other.id != node.id)
