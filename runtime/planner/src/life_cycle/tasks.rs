@@ -97,7 +97,9 @@ pub(super) fn check_services_recovered<'s>(
     }
     facts.check_nodes_known()?;
     let left = facts.healthy_left(&member.address, member.group.service_timeout);
-    wait_for_services(plan, &member.address, services, false, left)?;
+    // The only manager joins no wave, so nothing records the tasks that had no place before.
+    let is_unrecorded = facts.is_only_manager(&member.address);
+    wait_for_services(plan, &member.address, services, is_unrecorded, left)?;
     // Without a health check, a task counts as running until it fails. And a global service gets
     // its task only a moment after the node accepts one.
     let (guard, policy) = (&plan.next_state.guard, facts.policy);
