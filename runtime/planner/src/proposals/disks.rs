@@ -26,7 +26,10 @@ pub(crate) fn hold_blank_nodes(plan: &mut PlanBuilder<'_>) {
 
 fn new_nodes<'a>(facts: &'a Facts<'_>, member: &'a Address) -> impl Iterator<Item = &'a Node> {
     let nodes = facts.swarm.nodes_of(member);
-    nodes.filter(|node| !node.is_recorded_as(member))
+    // The drained node of a slot that had the member's IP address stays ready for some seconds.
+    nodes.filter(|node| {
+        !node.is_recorded_as(member) && node.claim.iter().all(|claim| claim.address == *member)
+    })
 }
 
 /// Updates the records after all steps of the plan, and reports the held members. So a record is
