@@ -348,6 +348,11 @@ pub fn resume(
     for address in &what.outages {
         if spec.is_only_manager(address) {
             next.approvals.insert(Approval::Outage(address.clone()));
+            // Its drain has begun while other managers were left, and may wait for a service.
+            next.guard.may_end |= state
+                .operations
+                .get(address)
+                .is_some_and(|it| it.availability.is_some());
         } else {
             next.guard.may_end = true;
         }
