@@ -198,8 +198,11 @@ impl<'a> Template<'a> {
             return Some("lacks the service's data".to_owned());
         }
         let eligible = service.eligible.as_ref()?;
-        // A peer that is excluded by its name says nothing about the platform.
-        let peers = self.peers.iter();
+        // A peer that is excluded by its name or by a promotion says nothing about the platform.
+        let peers = self
+            .peers
+            .iter()
+            .filter(|peer| peer.role == kit_model::NodeRole::Worker);
         let peers = peers.filter(|peer| peer.address.iter().all(|own| unmet(own).is_none()));
         let (fitting, others): (Vec<&Node>, Vec<&Node>) =
             peers.partition(|peer| eligible.contains(&peer.id));
