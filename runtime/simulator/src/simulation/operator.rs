@@ -293,7 +293,14 @@ impl Simulation {
         };
         if matches!(
             change,
-            Change::Commit(_) | Change::Rollback | Change::Reboot | Change::Order(..)
+            Change::Commit(_)
+                | Change::Rollback
+                | Change::Reboot
+                | Change::Order(..)
+                | Change::Resume(ResumeOptions {
+                    permission: Some(Permission::Outage | Permission::DataLoss(..)),
+                    ..
+                })
         ) {
             self.read_forecast(&next);
         }

@@ -106,6 +106,9 @@ impl Simulation {
             } else if open.len() > watch.open.len()
                 && let Some((slot, left_at)) = watch.left.take()
                 && self.is_constant_since(left_at)
+                && !open
+                    .difference(&watch.open)
+                    .all(|slot| self.damage.was_hit(slot, left_at))
             {
                 let seconds = (self.at - left_at).as_secs();
                 let what = format!("{name} needs a node again {seconds} s after {slot} has left");

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kit_model::{Action, Address, Availability, ClusterState, GroupSpec, NodeId, Now, Timestamp};
+use kit_model::{
+    Action, Address, Availability, ClusterState, Condition, GroupSpec, NodeId, Now, Timestamp,
+};
 use kit_planner::{Specs, forecast, identify_nodes};
 use kit_sim::{Sender, SimNode};
 
@@ -74,6 +76,17 @@ impl Simulation {
             watch.named.clear();
         }
         self.traffic.watch.was_blind |= self.damage.had(&BLINDING, self.at);
+        let asked = self
+            .blocked()
+            .iter()
+            .filter_map(|blocked| match &blocked.reason {
+                Condition::ServiceWouldEnd { service, .. }
+                | Condition::WaitingForRoom { service, .. } => Some(service.clone()),
+                _ => None,
+            });
+        // The status names the service for which the operator allows an outage.
+        let asked = Vec::from_iter(asked.filter(|_| next.guard.may_end));
+        self.traffic.watch.named.extend(asked);
         // No request of a service that is down fails because of the change.
         self.traffic
             .watch
