@@ -167,6 +167,16 @@ pub(crate) fn finish_updates<'s>(plan: &mut PlanBuilder<'s>) {
     let mut groups: BTreeMap<_, _> = leaving
         .map(|address| (address.group(), state.last_good.get(address.group())))
         .collect();
+    // A machine that was requested may still appear.
+    let batches = state.batches.iter().map(|batch| batch.group.as_str());
+    let requested = batches.chain(
+        state
+            .operations
+            .keys()
+            .filter(|it| it.slot().is_some())
+            .map(|it| it.group()),
+    );
+    groups.extend(requested.map(|group| (group, state.last_good.get(group))));
     groups.extend(facts.spec.groups.values().map(last_good));
     let groups = groups
         .into_iter()
