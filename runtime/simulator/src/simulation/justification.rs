@@ -37,6 +37,7 @@ impl Simulation {
             // A user's service may need more time than its group allows, or more nodes than are left.
             Condition::ServiceHarmed(harm)
                 if self.cannot_move_in_time(harm)
+                    || self.waits_for_restricted_node(&harm.shortage.service)
                     || (self.has_fault(FaultKind::Rename)
                         && self.is_out_of_room(&harm.shortage.service))
                     || self.cluster.workers().len() < 2

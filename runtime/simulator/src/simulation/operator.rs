@@ -297,10 +297,7 @@ impl Simulation {
                 | Change::Rollback
                 | Change::Reboot
                 | Change::Order(..)
-                | Change::Resume(ResumeOptions {
-                    permission: Some(Permission::Outage | Permission::DataLoss(..)),
-                    ..
-                })
+                | Change::Resume(_)
         ) {
             self.read_forecast(&next);
         }

@@ -104,6 +104,23 @@ impl Simulation {
             .all(|place| self.volume_with(place, address).is_some())
     }
 
+    /// True if the service `name` has data on a member that the file pauses or drains. Its task cannot
+    /// return there, so each further update would take one more.
+    pub(in crate::simulation) fn waits_for_restricted_node(&self, name: &str) -> bool {
+        let services = self
+            .scheduler
+            .services
+            .iter()
+            .filter(|it| it.listed.name == name);
+        let used = services.flat_map(|it| &it.listed.used_nodes);
+        used.filter_map(|id| self.cloud.node(id)).any(|node| {
+            let group = self.wanted.group_of(&node.address);
+            group.is_some_and(|it| {
+                it.availability_of(&node.address) != kit_model::Availability::Active
+            })
+        })
+    }
+
     /// Records that the operator consents to a loss that the forecast has shown.
     pub(in crate::simulation) fn note_consent(&mut self, loss: &DataEffect) {
         let mut services = self.scheduler.services.iter_mut();

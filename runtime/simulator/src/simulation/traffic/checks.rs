@@ -81,11 +81,18 @@ impl Simulation {
             .iter()
             .filter_map(|blocked| match &blocked.reason {
                 Condition::ServiceWouldEnd { service, .. }
-                | Condition::WaitingForRoom { service, .. } => Some(service.clone()),
+                | Condition::WaitingForRoom { service, .. }
+                    if next.guard.may_end =>
+                {
+                    Some(service.clone())
+                }
+                Condition::ServiceHarmed(harm) if next.guard.stopped.is_none() => {
+                    Some(harm.shortage.service.clone())
+                }
                 _ => None,
             });
-        // The status names the service for which the operator allows an outage.
-        let asked = Vec::from_iter(asked.filter(|_| next.guard.may_end));
+        // The status names the service for which the operator allows an outage, or ends a stop.
+        let asked = Vec::from_iter(asked);
         self.traffic.watch.named.extend(asked);
         // No request of a service that is down fails because of the change.
         self.traffic
