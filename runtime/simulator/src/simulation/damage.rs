@@ -53,6 +53,11 @@ impl Damage {
         self.hit_since(since).any(|other| other == member)
     }
 
+    /// Returns the end of the last fault of this kind. One that waits for a request begins with that.
+    pub(super) fn end_of(&self, kind: FaultKind) -> Option<Timestamp> {
+        self.ends.get(&kind).copied()
+    }
+
     /// True if a fault of one of these kinds has lasted until `since` or later.
     pub(super) fn had(&self, kinds: &[FaultKind], since: Timestamp) -> bool {
         kinds

@@ -456,7 +456,12 @@ impl Simulation {
         let is_spared = is_creation && self.random.percent(50);
         let is_send_fault =
             |kind| !is_spared && !matches!(kind, FaultKind::CrashOnCommit | FaultKind::LoseCommit);
-        self.controllers.get_mut(member)?.take_fault(is_send_fault)
+        let (kind, duration) = self
+            .controllers
+            .get_mut(member)?
+            .take_fault(is_send_fault)?;
+        self.damage.note_kind(kind, self.at + duration);
+        Some((kind, duration))
     }
 
     /// Checks and records a request that is being sent.

@@ -278,7 +278,9 @@ impl Simulation {
                     FaultKind::Pause | FaultKind::Capacity => Some(end),
                     // It may have hit the machine that was meant for the task.
                     kind if is_own && kind.breaks_machines() => Some(start),
-                    kind if kind.blinds_controllers() || kind.hits_controller() => Some(end),
+                    kind if kind.blinds_controllers() || kind.hits_controller() => {
+                        self.damage.end_of(kind)
+                    }
                     _ => None,
                 }
             });
