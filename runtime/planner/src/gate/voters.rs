@@ -12,7 +12,7 @@ use crate::gate::{Cause, Disruption, Gate, Harm};
 use crate::observation::members::NodeHealth;
 use crate::observation::quorum::{EnsemblePeers, majority};
 use crate::reconcile_state::timers::Timer;
-use crate::step::{Refusal, StepResult, Verdict, refuse, wait_until};
+use crate::step::{Refusal, StepResult, Verdict, refuse, wait_for, wait_until};
 
 impl<'s> Gate<'_, 's> {
     /// A majority remains, of the Swarm's voters (I1) or of an ensemble (I28).
@@ -26,6 +26,16 @@ impl<'s> Gate<'_, 's> {
             return Ok(());
         }
         if facts.is_only_manager(address) {
+            // Its outage follows the removal of the others, which its open update could hold up.
+            let mut removed = facts.observed.removed.iter().copied();
+            let is_left = |other: &&Address| {
+                other.group() == address.group() && facts.observed.member(other).has_machine()
+            };
+            wait_for(
+                removed
+                    .find(is_left)
+                    .filter(|_| disruption.harm == Harm::Begin),
+            )?;
             let is_approved = disruption.cause == Cause::Decided
                 || self
                     .decisions
