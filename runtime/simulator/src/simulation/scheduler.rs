@@ -721,6 +721,7 @@ impl RunningService {
         let could_take = |host: &Host| {
             self.accepts(host)
                 && self.has_room(&host.listed.id)
+                && host.actual.healthy
                 && host.offer.since + MAX_UNNOTICED <= at
         };
         if running().filter(is_stopped).any(|task| is_alone(&task))
