@@ -312,6 +312,14 @@ impl ReconcileState {
             {
                 let level =
                     (operation.generation.0 << 1) + u64::from(operation.phase == Phase::Drain);
+                // A new revision may keep the other one of a slot's two machines.
+                let machines = observed.member(address).live();
+                let has_two = machines.count() > 1;
+                let kept = observed
+                    .member(address)
+                    .live()
+                    .find(|it| has_two && Some(&it.ownership.content) == spec.content_of(address));
+                let level = level ^ kept.map_or(0, |it| it.ownership.generation.0 << u32::BITS);
                 self.timers
                     .confirm(Timer::PortClosed, address.as_str(), level, now);
             }
