@@ -230,7 +230,7 @@ impl<'a> Page<'a> {
                         "LOST. After a node had failed, no task could read it [KIT7096]"
                     }
                     DataOutcome::LostWithVolume => {
-                        "LOST with its disk. The member took no task until the simulated operator gave it up [KIT7110]"
+                        "LOST, or set back to a snapshot. The member took no task until the simulated operator accepted that [KIT7110]"
                     }
                     DataOutcome::StartedElsewhere => {
                         "LOST with its disk. No constraint kept Docker from starting the task on another node [KIT7110]"
@@ -246,7 +246,10 @@ impl<'a> Page<'a> {
                 )?;
                 if outage.lost_rows > 0 {
                     let (lost, all) = (outage.lost_rows, outage.rows);
-                    writeln!(out, "  Lost rows: {lost} of {all}, at one row a second.")?;
+                    writeln!(
+                        out,
+                        "  Lost rows: {lost} of {all}, at one row a second since the service first ran, before 0:00."
+                    )?;
                 }
             }
             if !outage.longest.is_zero() || run.totals.stops > 0 {
