@@ -9,6 +9,7 @@ use kit_model::{
 };
 
 use crate::facts::Facts;
+use crate::observation::node_settings::has_labels;
 use crate::reconcile_state::timers::Timer;
 use crate::scheduling::packing::{Demand, Load, Room, Template, can_spread, left_over};
 use crate::step::StepResult;
@@ -196,7 +197,16 @@ impl<'a> Capacity<'a> {
     /// Returns the room on all nodes, and on those that are [`Prospect::Coming`].
     pub(crate) fn present_and_coming_rooms(&'a self) -> Vec<Room<'a>> {
         let facts = self.facts;
-        let mut rooms = Vec::from_iter(self.open_nodes().map(|node| self.room_on(node)));
+        // A node that has just joined gets the labels of its group a moment later.
+        let once_labelled = |node: &'a Node| {
+            let address = node.address.as_ref()?;
+            let template = self.templates.get(address.group())?;
+            let is_new = node.generation == Some(facts.state.intent(address)?.generation);
+            (is_new && !has_labels(template.group.labels_of(address), node))
+                .then(|| self.room_on(node).like_new(template, address.clone()))
+        };
+        let room = |node| once_labelled(node).unwrap_or_else(|| self.room_on(node));
+        let mut rooms = Vec::from_iter(self.open_nodes().map(room));
         for template in self.templates.values() {
             for address in template.group.active_nodes() {
                 let nodes = &facts.observed.member(&address).nodes;

@@ -227,6 +227,14 @@ enum Place<'a> {
 }
 
 impl<'a> Room<'a> {
+    /// Returns the same room with the labels of a new node of its group.
+    pub(crate) fn like_new(self, template: &'a Template<'a>, address: Address) -> Self {
+        Self {
+            place: Place::New(template, address),
+            ..self
+        }
+    }
+
     /// Returns its node, if that exists.
     pub(crate) const fn node(&self) -> Option<&'a Node> {
         match self.place {

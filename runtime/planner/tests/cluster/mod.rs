@@ -592,6 +592,10 @@ impl TestCluster {
                         },
                     );
                 }
+                if let Some(name) = after("labelled") {
+                    let workers = made.groups.get_mut("workers").expect("the workers");
+                    workers.labels.insert(name.to_owned(), "true".to_owned());
+                }
                 if has("all-at-once") {
                     made.groups
                         .get_mut("workers")
