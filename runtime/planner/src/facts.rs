@@ -111,6 +111,12 @@ impl<'s> Facts<'s> {
         left
     }
 
+    /// Asks for a plan at each observation. No timer can tell when a limit of the wall clock is over,
+    /// because that clock may jump.
+    pub(crate) fn watch_wall_clock(&self) {
+        self.timer(Duration::from_millis(1), Duration::ZERO);
+    }
+
     /// Returns the text for the platform: `machines` in a cloud, and `hosts` on existing hosts.
     pub(crate) fn words<'t>(&self, machines: &'t str, hosts: &'t str) -> &'t str {
         self.inventory.wording().choose(machines, hosts)

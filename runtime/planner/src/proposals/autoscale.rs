@@ -300,8 +300,7 @@ fn shrink<'s>(
         }
     }
     if is_any_spare {
-        // The cool-down depends on the wall clock, which may jump.
-        facts.timer(Duration::from_millis(1), Duration::ZERO);
+        facts.watch_wall_clock();
     } else {
         scaling.cooldown_from = None;
     }

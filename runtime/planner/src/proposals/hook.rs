@@ -1,8 +1,6 @@
 //! The count of groups with a hook. The hook only proposes a number: bounds and cool-down are
 //! decided here, and the gate admits each slot that leaves.
 
-use std::time::Duration;
-
 use kit_model::{Autoscale, GroupSpec, HOOK_TIMEOUT, Scaling};
 
 use crate::builder::PlanBuilder;
@@ -18,8 +16,7 @@ pub(crate) fn scale_for_hooks(plan: &mut PlanBuilder<'_>) {
             .as_ref()
             .filter(|range| range.hook.is_some())
         {
-            // The cool-down depends on the wall clock, which may jump.
-            plan.facts.timer(Duration::from_millis(1), Duration::ZERO);
+            plan.facts.watch_wall_clock();
             let scaling = next_scaling(plan, group, autoscale);
             plan.state_mut().set_scaling(&group.name, scaling);
         }
