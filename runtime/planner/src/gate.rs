@@ -22,8 +22,8 @@
 //! A permit commits the termination. Each request for it asks again, with the cause `Decided`: the
 //! rules about voters, tasks and joins apply once more, and those about data and failures do not.
 //!
-//! This file has the table. `gate/` has the rules about voters, groups, services,
-//! traffic and data. No rule changes anything.
+//! This file has the table. Each rule is a method of the same name in `gate/`, and none changes
+//! anything. `docs/contributing/architecture.md` says in one line when each passes.
 
 mod data;
 pub(crate) mod ensembles;
