@@ -303,7 +303,7 @@ impl Simulation {
         let volume = self.cloud.volumes_at(member).next()?.id.clone();
         let action = Action::TakeSnapshot {
             volume,
-            since: Timestamp::ZERO,
+            since: self.at,
             keep: 1,
         };
         self.execute_by_hand(member, action);
