@@ -29,7 +29,7 @@ pub(crate) struct PlanBuilder<'s> {
     #[deref]
     decisions: Decisions<'s>,
     transfer_leadership: Option<Address>,
-    /// What members, groups and the cluster wait for.
+    /// The conditions for which members, groups and the cluster wait.
     pub(crate) blocked: Vec<BlockedCondition>,
     /// Paused nodes that this plan wants to be active again.
     pub(crate) staying: BTreeSet<&'s NodeId>,

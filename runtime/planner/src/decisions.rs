@@ -1,4 +1,4 @@
-//! What a plan has decided so far: the permits that it has used, and the cluster state after them.
+//! The decisions of a plan so far: the permits that it has used, and the cluster state after them.
 
 pub(crate) mod state_update;
 mod updates;

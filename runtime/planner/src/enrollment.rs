@@ -1,4 +1,4 @@
-//! How a new machine becomes a node: the decisions of its boot, and its join ticket.
+//! The way from a new machine to a node: the decisions of its boot, and its join ticket.
 
 pub(crate) mod boot;
 pub(crate) mod join;

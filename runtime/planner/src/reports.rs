@@ -1,4 +1,4 @@
-//! What Kit tells a person: the forecast of a change, the drift, and the next steps.
+//! Reports for a person: the forecast of a change, the drift, and the next steps.
 
 pub(crate) mod drift;
 pub(crate) mod forecast;

@@ -18,7 +18,7 @@ pub(crate) struct Refusal {
     pub(crate) lets_next_go: bool,
 }
 
-/// What follows a refusal. The rule that refuses decides it.
+/// Consequence of a refusal. The rule that refuses decides it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// It ends by itself soon. The member keeps its drain and its turn.

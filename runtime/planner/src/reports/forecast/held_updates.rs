@@ -11,7 +11,7 @@ use crate::reconcile_state::ReconcileState;
 use crate::step::Verdict;
 
 /// Returns the first refusal that may outlast the command, for the outdated members of each group.
-/// What needs a person has its own lines in the forecast.
+/// A refusal that needs a person has its own lines in the forecast.
 pub(crate) fn held_updates(
     specs: &Specs,
     observed: &ObservedState<'_>,

@@ -301,7 +301,7 @@ impl Simulation {
                 .as_ref()
                 .is_some_and(|(spec, until)| *until >= since && !spec.contains(other))
         };
-        // The only node of a group has nobody to wait for.
+        // The only node of a group has no standby to wait for.
         let other = self.cloud.sim_nodes().map(|it| it.address).find(|other| {
             other != address
                 && !is_new(other)
