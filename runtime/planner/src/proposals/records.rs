@@ -94,7 +94,13 @@ pub(crate) fn withdraw_unused_approvals(plan: &mut PlanBuilder<'_>) {
                 facts.spec.managers().len() > 1 && facts.state.intent(address).is_none()
             }
         };
-        if is_unused {
+        // Quorum recovery may have created the machine for a restored volume, and ends no order.
+        let is_restored = approval.restoration().is_some_and(|(source, after)| {
+            let volume = facts.observed.member(approval.address()).volume();
+            facts.observed.is_healthy(&approval.member())
+                && volume.is_some_and(|volume| source.is_restored(volume, after))
+        });
+        if is_unused || is_restored {
             plan.state_mut().approvals.remove(approval);
         }
     }
