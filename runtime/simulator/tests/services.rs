@@ -220,10 +220,16 @@ fn member_takes_the_address_of_a_worker_of_a_range() {
 fn repair_and_update_of_full_workers_add_no_slot() {
     let (_, changes) = counts_of(&[
         (FaultKind::Kill, "workers.1@10s"),
-        (FaultKind::FailDocker, "workers.2@5min+8min"),
+        (FaultKind::FailDocker, "workers.2@5min+6min"),
         (FaultKind::Update, "20min"),
     ]);
     assert_eq!(changes, [""; 0]);
+}
+
+#[test]
+fn full_worker_that_stays_down_after_its_reboot_adds_a_slot() {
+    let (_, changes) = counts_of(&[(FaultKind::FailDocker, "workers.2@5min+8min")]);
+    assert_eq!(changes, ["2 to 3", "3 to 2"]);
 }
 
 #[test]
