@@ -872,12 +872,16 @@ fn diff_reads_a_submodule_without_running_git_in_it() {
 #[test]
 fn environment_that_lost_its_cluster_file_is_not_removed() {
     let repository = Repository::new();
-    for line in ["use \"./cluster.kit\"\n", ""] {
+    // In the second case, the provider is known from the former version.
+    for (line, name) in [
+        ("use \"./cluster.kit\"\n", "prod"),
+        ("", "prod (simulated)"),
+    ] {
         repository.write("envs/prod.kit", &format!("{line}name = \"prod\"\n"));
         assert_outcome(
             repository.kitc("diff main ."),
             1,
-            &["prod (simulated): not compared"],
+            &[&format!("{name}: not compared")],
         );
     }
 }

@@ -102,7 +102,10 @@ fn stack_gets_the_longest_outage_of_each_service() {
         "stayed up, with at least 1 of 2 tasks."
     );
     assert!(text.contains("Requests: 0 of "), "{text}");
-    assert!(line_after(&text, "Requests:").starts_with('5'), "{text}");
+    // The only task of the cache moves twice, for 52 s each.
+    let failed = line_after(&text, "Requests:");
+    let failed: u32 = failed.split(' ').next().unwrap().parse().unwrap();
+    assert!((1020..1070).contains(&failed), "{text}");
     assert_eq!(
         line_after(&text, "Service cache"),
         "was down for 52 s at the longest."
