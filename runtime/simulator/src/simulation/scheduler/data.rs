@@ -140,7 +140,7 @@ impl Simulation {
             });
             return service
                 .rows
-                .give_up(&address.owner().unwrap_or_else(|| address.clone()));
+                .discard(&address.owner().unwrap_or_else(|| address.clone()), &[]);
         }
         data.outcome = data.outcome.max(DataOutcome::NeedsConsent);
         let machines = self.cloud.live_machines_at(address);

@@ -20,6 +20,8 @@ pub(super) struct Rows {
     written: BTreeMap<Store, Writes>,
     /// Stores to which tasks have written since the last tick.
     open: BTreeSet<Store>,
+    /// Disks whose loss the operator has accepted. Tasks may write to one until it is replaced.
+    discarded: BTreeSet<DiskId>,
 }
 
 /// One place of a service's data on one disk.
@@ -57,6 +59,18 @@ impl Rows {
         for writes in self.written.values_mut() {
             writes.is_given_up |= writes.address == *address;
         }
+    }
+
+    /// Records that the operator accepts the loss of the disks that `address` has had so far, except
+    /// those that it `keeps`.
+    pub(super) fn discard(&mut self, address: &Address, keeps: &[DiskId]) {
+        let own = self
+            .written
+            .iter()
+            .filter(|(_, writes)| writes.address == *address);
+        let disks = own.map(|(store, _)| store.disk.clone());
+        self.discarded
+            .extend(disks.filter(|disk| !keeps.contains(disk)));
     }
 
     /// Confirms the rows since the last tick, and continues in `stores`.
@@ -182,7 +196,7 @@ impl Simulation {
                 // Each node reports the names of its volumes, also a new node on an old disk.
                 service.listed.used_nodes.insert(host.listed.id.clone());
             }
-            if !writes.is_given_up {
+            if !writes.is_given_up && !service.rows.discarded.contains(&store.disk) {
                 missing += writes.rows_after(until.unwrap_or(Timestamp::ZERO));
             }
         }
@@ -220,7 +234,7 @@ impl Simulation {
     }
 
     fn lost_and_all_rows(&self, service: &RunningService, place: usize) -> (u64, u64) {
-        let Rows { written, open } = &service.rows;
+        let Rows { written, open, .. } = &service.rows;
         let mut readers = Vec::from_iter(open.iter().map(|store| store.disk.clone()));
         let mut wanted = service.tasks.iter().filter(|task| task.is_wanted());
         if open.is_empty() || wanted.any(|task| task.state != TaskState::Running) {
