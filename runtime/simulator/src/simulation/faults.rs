@@ -208,7 +208,10 @@ impl Simulation {
             FaultKind::Isolate => self.inject(&CloudFault::Isolate(member)),
             FaultKind::UnknownState => self.inject(&CloudFault::UnknownState(member, duration)),
             FaultKind::Expire => self.inject(&CloudFault::ExpireCertificate(member)),
-            FaultKind::StaleVoter => self.inject(&CloudFault::RejoinWiped(member)),
+            FaultKind::StaleVoter => {
+                self.note_join_by_hand(target);
+                self.inject(&CloudFault::RejoinWiped(member));
+            }
             FaultKind::Impersonate => self.inject(&CloudFault::Impersonate(member)),
             FaultKind::FalseReport => self.liars.extend([member]),
             FaultKind::Promote => self.change_by_hand(target, NodeChange::Promote),

@@ -111,6 +111,18 @@ impl Simulation {
         (is_in_docker || self.cluster.has_hosts()).then(|| address.clone())
     }
 
+    /// Records that a person joins `member` as an active node, which no hold can prevent.
+    pub(in crate::simulation) fn note_join_by_hand(&mut self, member: &Address) {
+        let present = Vec::from_iter(
+            self.cloud
+                .volumes_at(member)
+                .map(kit_sim::SimVolume::disk_id),
+        );
+        for service in &mut self.scheduler.services {
+            service.rows.discard(member, &present);
+        }
+    }
+
     /// Returns the stores that a task of `service` would use on `host`.
     fn stores_on(&self, service: &RunningService, host: &Host) -> Vec<Store> {
         let store = |(place, data)| {
