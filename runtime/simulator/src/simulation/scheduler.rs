@@ -21,6 +21,7 @@ use kit_model::{
 };
 use kit_sim::{Sender, SimCloud, SimNode, refusal};
 
+use super::damage::Damage;
 use super::{Simulation, Task};
 use crate::SimulatedCluster;
 use crate::invariants::{Breach, CheckResult, breach};
@@ -568,7 +569,7 @@ impl Simulation {
                     .is_some_and(|since| at < since + MAX_UNNOTICED);
             violations.extend(
                 service
-                    .check_no_gap(&new, hosts, at)
+                    .check_no_gap(&new, hosts, &self.damage, at)
                     .err()
                     .filter(|_| !is_disturbed),
             );
@@ -703,7 +704,13 @@ impl RunningService {
 
     /// Checks that a service that starts first loses no task by the drains of `new`, if another
     /// node has long been able to take it.
-    fn check_no_gap(&self, new: &[&Host], hosts: &HostsById, at: Timestamp) -> CheckResult {
+    fn check_no_gap(
+        &self,
+        new: &[&Host],
+        hosts: &HostsById,
+        damage: &Damage,
+        at: Timestamp,
+    ) -> CheckResult {
         if !self.listed.starts_first() {
             return Ok(());
         }
@@ -713,7 +720,8 @@ impl RunningService {
             task.host(hosts).is_some_and(|host| {
                 // A promotion stops a task that needs a worker, and never waits for it.
                 let is_promoted = host.listed.role == NodeRole::Manager && !self.fits(host);
-                is_taken(host) || (self.is_leaving(task) && self.is_rejected(host) && !is_promoted)
+                let is_by_kit = !is_promoted && !damage.was_hit(&host.actual.address, at - TICK);
+                is_taken(host) || (self.is_leaving(task) && self.is_rejected(host) && is_by_kit)
             })
         };
         let is_alone =
