@@ -94,9 +94,15 @@ pub(crate) fn new_nodes(service: &SwarmService, swarm: &SwarmView, spec: &Spec) 
         .count()
 }
 
-/// True if `spec` has a node for `service`, or a group that can grow by one.
+/// True if `spec` has a node for new tasks of `service`, or a group that can grow by one.
 pub(crate) fn has_place(service: &SwarmService, swarm: &SwarmView, spec: &Spec) -> bool {
-    swarm.nodes.iter().any(|node| may_stay(service, node, spec))
+    let is_paused = |address: &Address| {
+        let group = spec.group_of(address);
+        group.is_some_and(|group| group.availability_of(address) == Availability::Pause)
+    };
+    let accepts =
+        |node: &Node| may_stay(service, node, spec) && !node.address.iter().any(is_paused);
+    swarm.nodes.iter().any(accepts)
         || spec.groups.values().any(|group| {
             let mut addresses = group.active_nodes();
             grows_for(service, spec, &Address::of_slot(&group.name, 1))
