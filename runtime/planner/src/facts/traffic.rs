@@ -73,6 +73,9 @@ impl<'s> Facts<'s> {
                 && !self.is_lost(node)
                 && (!node.is_ready() || self.traffic_of(node).is_none())
         };
+        // The holder may be in a group that the revision removes.
+        let has_ip =
+            |address: &Address| self.group_or_removed(address.group()).floating_ip() == Some(ip);
         let elected_for = self.reconcile_state.elected_for(self.now);
         !self
             .timer(self.policy.report_timeout, elected_for)
@@ -81,7 +84,7 @@ impl<'s> Facts<'s> {
                 .swarm
                 .nodes
                 .iter()
-                .any(|node| self.floating_ip_of(node) == Some(ip) && is_unheard(node))
+                .any(|node| node.address.iter().any(has_ip) && is_unheard(node))
     }
 
     /// Returns the nodes of the other members to which the revision gives the floating IP `ip`.
