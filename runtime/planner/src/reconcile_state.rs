@@ -310,16 +310,7 @@ impl ReconcileState {
             if state.paused.is_none()
                 && !matches!(operation.phase, Phase::Surge | Phase::Demote | Phase::Undo)
             {
-                let level =
-                    (operation.generation.0 << 1) + u64::from(operation.phase == Phase::Drain);
-                // A new revision may keep the other one of a slot's two machines.
-                let machines = observed.member(address).live();
-                let has_two = machines.count() > 1;
-                let kept = observed
-                    .member(address)
-                    .live()
-                    .find(|it| has_two && Some(&it.ownership.content) == spec.content_of(address));
-                let level = level ^ kept.map_or(0, |it| it.ownership.generation.0 << u32::BITS);
+                let level = withdrawal_level(observed, address, operation);
                 self.timers
                     .confirm(Timer::PortClosed, address.as_str(), level, now);
             }
@@ -971,4 +962,23 @@ impl Observation<'_> {
         };
         absences.extend(absence.map(|absence| (address.clone(), absence)));
     }
+}
+
+/// Returns a number that changes whenever a readiness port of `address` needs its whole delay again.
+fn withdrawal_level(observed: &ObservedState<'_>, address: &Address, operation: &Operation) -> u64 {
+    let member = observed.member(address);
+    // A new revision may keep the other one of a slot's two machines.
+    let has_two = member.live().nth(1).is_some();
+    let wanted = observed.spec.content_of(address);
+    let survivor = member
+        .live()
+        .find(|machine| has_two && Some(&machine.ownership.content) == wanted);
+    // A node whose machine is unknown gets no order, and opens its port by itself after a restart.
+    let gets_orders = member
+        .live()
+        .all(|machine| machine.state != MachineState::Unknown);
+    let level = (operation.generation.0 << 2)
+        + (u64::from(gets_orders) << 1)
+        + u64::from(operation.phase == Phase::Drain);
+    level ^ survivor.map_or(0, |machine| machine.ownership.generation.0 << u32::BITS)
 }
