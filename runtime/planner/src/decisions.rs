@@ -4,12 +4,11 @@ pub(crate) mod state_update;
 mod updates;
 
 use std::cell::OnceCell;
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_model::{
     Address, Approval, EnsembleMember, Generation, GroupSpec, Machine, MachineState, Node, NodeId,
-    Operation, OperationKind, Phase, Step, Volume, VolumeSource,
+    Operation, OperationKind, Phase, Step, VolumeSource,
 };
 
 use crate::decisions::state_update::StateUpdate;
@@ -138,34 +137,11 @@ impl<'s> Decisions<'s> {
             .filter(|(address, _)| *address != member.address)
     }
 
-    /// Returns the machine that stays: the one with the volume, with a ready node, and with the
-    /// wanted configuration, in this order. Of two others the older one stays, because it has
-    /// proven itself.
+    /// Returns the machine that stays of a member or slot with several.
     pub(crate) fn kept_machine(&self, member: &MemberContext<'s>) -> Option<&'s Machine> {
-        let holder = member
+        self.facts
             .observed
-            .volume()
-            .and_then(Volume::holder)
-            .map(|holder| &holder.machine);
-        let wanted = self.facts.spec.content_of(&member.address);
-        // Only a wave runs the group's `health` script on a successor.
-        let trusts_successors =
-            member.group.health.is_none() && self.stopped_update(member.group).is_none();
-        member.observed.live().max_by_key(|machine| {
-            let node = member.observed.node_of(machine);
-            let generation = machine.ownership.generation;
-            let is_wanted = trusts_successors && wanted == Some(&machine.ownership.content);
-            let runs = machine.is_running();
-            (
-                machine.state != MachineState::ShuttingDown,
-                holder == Some(&machine.id),
-                runs && node.is_some_and(|node| node.is_ready()),
-                (runs, node.is_some()),
-                is_wanted.then_some(generation),
-                Reverse(generation),
-                &machine.id,
-            )
-        })
+            .kept_machine(&member.address, &self.next_state)
     }
 
     /// True if a node can hold a floating IP, and no operation is about to change that.

@@ -1,9 +1,13 @@
 //! Reasons for which a machine must be replaced. The planner, the forecast and the status all ask
 //! here.
 
+use std::cmp::Reverse;
 use std::net::IpAddr;
 
-use kit_model::{Address, Approval, ClusterState, Machine, Maintenance, MaintenanceOrder, Wording};
+use kit_model::{
+    Address, Approval, ClusterState, Machine, MachineState, Maintenance, MaintenanceOrder, Volume,
+    Wording,
+};
 
 use crate::observation::members::ObservedState;
 
@@ -39,7 +43,7 @@ impl Outdated {
     }
 }
 
-impl ObservedState<'_> {
+impl<'a> ObservedState<'a> {
     /// Returns why a live machine must be replaced. Only orders of a maintenance that are
     /// `in_force` count. The removal of its member is no such reason.
     pub(crate) fn why_outdated(
@@ -62,6 +66,43 @@ impl ObservedState<'_> {
             _ => (*self.spec.content_of(&tags.address)? != tags.content)
                 .then_some(Outdated::Configuration),
         }
+    }
+
+    /// Returns the machine that stays: the one with the volume, with a ready node, and with the
+    /// wanted configuration, in this order. Of two others the older one stays, because it has
+    /// proven itself.
+    pub(crate) fn kept_machine(
+        &self,
+        address: &Address,
+        state: &ClusterState,
+    ) -> Option<&'a Machine> {
+        let member = self.member(address);
+        let holder = member
+            .volume()
+            .and_then(Volume::holder)
+            .map(|holder| &holder.machine);
+        let wanted = self.spec.content_of(address);
+        // Only a wave runs the group's `health` script on a successor.
+        let trusts_successors = self.spec.group_of(address).is_some_and(|group| {
+            let stopped = state.stopped_updates.get(&group.name);
+            group.health.is_none()
+                && stopped.is_none_or(|stopped| stopped.revision != state.revision)
+        });
+        member.live().max_by_key(|machine| {
+            let node = member.node_of(machine);
+            let generation = machine.ownership.generation;
+            let is_wanted = trusts_successors && wanted == Some(&machine.ownership.content);
+            let runs = machine.is_running();
+            (
+                machine.state != MachineState::ShuttingDown,
+                holder == Some(&machine.id),
+                runs && node.is_some_and(|node| node.is_ready()),
+                (runs, node.is_some()),
+                is_wanted.then_some(generation),
+                Reverse(generation),
+                &machine.id,
+            )
+        })
     }
 
     /// Returns the IP address of a machine if it belongs to another member.

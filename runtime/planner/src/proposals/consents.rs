@@ -45,6 +45,7 @@ fn is_changing(plan: &PlanBuilder<'_>, address: &Address) -> bool {
     plan.operation(address).is_some()
         || plan.next_state.drains.contains(address)
         || plan.is_outdated(&member)
+        || member.observed.live().nth(1).is_some()
         || member
             .observed
             .live()

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use kit_graph::Moves;
 use kit_model::{
     Address, Availability, BlockedCondition, ClusterState, Inventory, LocalData, Machine,
-    MachineState, Node, NodeState, Pin, Spec, SwarmView, Workload,
+    MachineState, Node, NodeState, Phase, Pin, Spec, SwarmView, Workload,
 };
 use serde::Serialize;
 
@@ -181,7 +181,15 @@ pub fn forecast(
 
 /// True if Kit will replace `machine`, or restart Docker on its host.
 fn will_end(machine: &Machine, observed: &ObservedState<'_>, state: &ClusterState) -> bool {
-    let operation = state.operations.get(&machine.ownership.address);
+    let address = &machine.ownership.address;
+    let operation = state.operations.get(address);
+    // A cancelled wave leaves two machines in a slot.
+    let is_surplus = observed
+        .kept_machine(address, state)
+        .is_some_and(|kept| kept.id != machine.id)
+        && state.wave_of(address).is_none_or(|wave| {
+            wave.phase == Phase::Undo || machine.ownership.generation < wave.generation
+        });
     // A host that does not answer reports no configuration.
     let is_known =
         |why| why != Outdated::Configuration || !observed.inventory.is_unreachable(&machine.id);
@@ -189,6 +197,7 @@ fn will_end(machine: &Machine, observed: &ObservedState<'_>, state: &ClusterStat
         .why_outdated(machine, Some(state), |_| true)
         .is_some_and(is_known)
         || operation.is_some_and(|operation| is_former(operation, machine))
+        || is_surplus
         || state.guard.kept.contains_key(&machine.id)
 }
 
