@@ -2,18 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::time::Duration;
 
 use kit_model::{
-    Address, Condition, MAX_PROBED_PORTS, Machine, Node, NodeId, NodeState, SwarmService,
-    TaskState, TrafficReport,
+    Address, MAX_PROBED_PORTS, Node, NodeId, NodeState, SwarmService, TaskState, TrafficReport,
 };
 
 use crate::facts::Facts;
-use crate::step::StepResult;
-
-/// Maximum time for a deregistration, from the permit for it.
-const DEREGISTER_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Number of witnesses from one group. With a second one, no single broken node hides a fault.
 const WITNESSES: usize = 2;
@@ -30,27 +24,6 @@ pub(crate) enum Ports {
 }
 
 impl<'s> Facts<'s> {
-    /// Checks that no load balancer has connections to the machine of an open operation.
-    pub(crate) fn check_deregistered(&self, machine: &Machine) -> StepResult {
-        let member = &machine.ownership.address;
-        for (address, balancer) in &self.inventory.load_balancers {
-            let is_target = match balancer.error {
-                Some(_) => self.spec.is_target_of(member, address),
-                None => balancer.targets.contains_key(&machine.id),
-            };
-            let left = self.port_closed_left(member, DEREGISTER_TIMEOUT);
-            // No other manager could take the connections of the only one.
-            if is_target && !left.is_zero() && !self.is_only_manager(member) {
-                return Err(Condition::LeavingLoadBalancer {
-                    load_balancer: address.clone(),
-                    left,
-                }
-                .into());
-            }
-        }
-        Ok(())
-    }
-
     /// True if a node is ready, and reports that it has the floating IP of its group or can take it.
     pub(crate) fn can_hold_ip(&self, node: &Node) -> bool {
         self.traffic_of(node).is_some_and(|report| report.serves) && self.could_hold_ip(node)

@@ -212,7 +212,7 @@ impl<'s> Gate<'_, 's> {
                         && member
                             .observed
                             .live()
-                            .all(|machine| self.facts.check_deregistered(machine).is_ok())))
+                            .all(|machine| self.check_deregistered(machine).is_ok())))
         });
         let verdict = if is_untouched {
             Verdict::GiveWay

@@ -3,13 +3,16 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kit_model::{Address, Availability, Condition, Node, TaskState};
+use kit_model::{Address, Availability, Condition, Machine, Node, TaskState};
 
 use crate::facts::member::MemberContext;
 use crate::gate::{Disruption, Gate, Harm};
 use crate::reconcile_state::timers::Timer;
 use crate::scheduling::budget::ServiceHealth;
 use crate::step::{StepResult, Verdict, refuse, wait_until};
+
+/// Maximum time for a deregistration, from the permit for it.
+const DEREGISTER_TIMEOUT: Duration = Duration::from_mins(3);
 
 impl<'s> Gate<'_, 's> {
     /// Another node can take the floating IP of the group, unless none will remain that could (I33).
@@ -118,6 +121,27 @@ impl<'s> Gate<'_, 's> {
                 port: readiness.port,
             }
         })
+    }
+
+    /// Checks that no load balancer has connections to the machine of an open operation.
+    pub(crate) fn check_deregistered(&self, machine: &Machine) -> StepResult {
+        let member = &machine.ownership.address;
+        for (address, balancer) in &self.facts.inventory.load_balancers {
+            let is_target = match balancer.error {
+                Some(_) => self.facts.spec.is_target_of(member, address),
+                None => balancer.targets.contains_key(&machine.id),
+            };
+            let left = self.notice_left(member, DEREGISTER_TIMEOUT);
+            // No other manager could take the connections of the only one.
+            if is_target && !left.is_zero() && !self.facts.is_only_manager(member) {
+                return Err(Condition::LeavingLoadBalancer {
+                    load_balancer: address.clone(),
+                    left,
+                }
+                .into());
+            }
+        }
+        Ok(())
     }
 
     /// Returns what is left of `limit` since the commit that took the traffic from a member. One plan

@@ -98,7 +98,7 @@ pub(super) fn empty_machine<'s>(
         plan.gate()
             .admit(Disruption::new(Harm::Drain, cause, member).of_machine(machine))?,
     );
-    plan.facts.check_deregistered(machine)?;
+    plan.gate().check_deregistered(machine)?;
     drain_nodes(plan, member, machine, cause)
 }
 

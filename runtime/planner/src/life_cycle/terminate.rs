@@ -68,7 +68,7 @@ pub(super) fn replace_ending<'s>(
     if drain_nodes(plan, member, machine, Cause::Decided)?.is_sent() {
         return Ok(());
     }
-    plan.facts.check_deregistered(machine)?;
+    plan.gate().check_deregistered(machine)?;
     end_machine(
         plan,
         member,
