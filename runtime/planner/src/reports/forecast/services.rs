@@ -268,10 +268,13 @@ fn effect_on(
     }
     // The tasks of the first node crowd on the others, and a later drain takes them together.
     let others = saturating_count(staying.saturating_sub(1));
-    let crowded = if replaced().count() > 1 && !waits {
-        health.most_per_node(others)
-    } else {
-        0
+    let crowded = match replaced().count() {
+        2.. if !waits => health.most_per_node(others),
+        // The removals come first.
+        1 if health.destinations().any(is_removed) => {
+            health.most_per_node(saturating_count(staying - usize::from(has_successors)))
+        }
+        _ => 0,
     };
     let lost = health.tasks_on(&fullest.id).max(crowded);
     let place = match lost > health.tasks_on(&fullest.id) {
