@@ -21,7 +21,7 @@ pub(super) struct WrittenData {
     machines: BTreeMap<MachineId, (NodeId, Timestamp)>,
     stopped: Vec<StoppedTask>,
     /// Machines that the operator was shown with a consent.
-    given_up: BTreeSet<MachineId>,
+    given_up: BTreeMap<MachineId, Address>,
     /// Members whose volumes it may leave behind, each with the end of that consent once it is known.
     may_leave: BTreeMap<Address, Option<Timestamp>>,
     /// Cause of a loss to which the operator has consented.
@@ -45,7 +45,7 @@ impl WrittenData {
             || task
                 .machine
                 .iter()
-                .any(|machine| self.given_up.contains(machine))
+                .any(|machine| self.given_up.contains_key(machine))
     }
 }
 
@@ -145,7 +145,7 @@ impl Simulation {
         data.outcome = data.outcome.max(DataOutcome::NeedsConsent);
         let machines = self.cloud.live_machines_at(address);
         data.given_up
-            .extend(machines.map(|machine| machine.id.clone()));
+            .extend(machines.map(|machine| (machine.id.clone(), address.clone())));
         if loss.fate == DataFate::LeftBehind && address.slot().is_none() {
             data.may_leave.insert(address.clone(), None);
             service.rows.give_up(address);
@@ -221,15 +221,20 @@ impl Simulation {
             .homes
             .iter()
             .filter(|home| **home != stopped.address);
+        let WrittenData {
+            machines, given_up, ..
+        } = &service.data;
+        let is_given_up = |home: &Address| {
+            let mut live = self.cloud.live_machines_at(home).map(|machine| &machine.id);
+            given_up.values().any(|address| address == home)
+                && live.all(|id| given_up.contains_key(id) || !machines.contains_key(id))
+        };
         !service.listed.has_data_per_slot()
             && used.contains(&stopped.address)
             && others.all(|home| {
                 used.contains(home)
                     || service.data.may_leave.contains_key(home)
-                    || self
-                        .cloud
-                        .live_machines_at(home)
-                        .any(|it| service.data.given_up.contains(&it.id))
+                    || is_given_up(home)
                     || self.damage.was_hit(home, stopped.at)
             })
     }
@@ -279,7 +284,7 @@ impl Simulation {
                     .is_some_and(|inventory| inventory.ending.contains(*id));
                 is_pending(new)
                     && !old.is_some_and(is_pending)
-                    && !service.data.given_up.contains(*id)
+                    && !service.data.given_up.contains_key(*id)
                     && is_known()
                     && !is_ending
                     && machine.state != kit_model::MachineState::ShuttingDown
