@@ -187,10 +187,15 @@ impl<'s> Gate<'_, 's> {
             .filter(|health| self.is_at_stake(disruption, health))
         {
             // A task that is about to run is never excused: its sibling may be the last one that serves.
-            let excused = baseline
+            let mut excused = baseline
                 .excused(&health.service.name)
                 .unwrap_or(0)
                 .min(facts.broken_tasks(health, member.group));
+            if disruption.harm == Harm::Evict {
+                // The file may close the node that such a task waits for. An eviction that began
+                // now would not wait for it either.
+                excused = excused.max(health.unplaced.min(health.broken()));
+            }
             let lost = health.missing().saturating_sub(excused)
                 + health.left_behind(&drained)
                 + facts.lost_by_promotions(health, node);

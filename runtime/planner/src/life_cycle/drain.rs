@@ -24,6 +24,7 @@ use crate::life_cycle::tasks::{check_tasks_moved, stop_disruptions};
 use crate::life_cycle::terminate::end_machine;
 use crate::reconcile_state::timers::Timer;
 use crate::scheduling::budget::ServiceHealth;
+use crate::scheduling::placement::has_place;
 use crate::step::{Progress, StepResult};
 
 /// Begins this phase, in which `machine` gets no new connections.
@@ -159,6 +160,11 @@ pub(super) fn pause_for_moves<'s>(
         .services()?
         .iter()
         .filter(|health| health.must_leave(&node.id))
+        // The file may close the last other node during the move.
+        .filter(|health| {
+            health.destinations().next().is_some()
+                || has_place(health.service, facts.swarm, facts.spec)
+        })
         // With `--allow-outage`, a task whose successor has no room stops first.
         .filter(|health| !(facts.state.guard.may_end && health.is_move_out_of_room()))
         .collect();
