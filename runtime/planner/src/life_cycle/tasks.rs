@@ -176,17 +176,19 @@ pub(super) fn wait_for_services(
 }
 
 /// Returns the condition of an update whose time is over, if the service only lacks room. A stop
-/// would outlast the load that has taken the room. A removal stops, which gives its node back.
+/// would outlast the load that has taken the room. A removal stops, which gives its node back,
+/// unless an operator has allowed an outage.
 fn wait_for_room(
     plan: &mut PlanBuilder<'_>,
     address: &Address,
     shortage: &ServiceShortage,
 ) -> Option<Condition> {
     let (facts, name) = (plan.facts, &shortage.service);
+    let may_end = facts.state.guard.may_end;
     let update = facts
         .state
         .intent(address)
-        .filter(|_| facts.spec.contains(address))?;
+        .filter(|_| may_end || facts.spec.contains(address))?;
     let health = facts
         .services()
         .ok()?
@@ -200,14 +202,16 @@ fn wait_for_room(
         shortage: shortage.clone(),
         left,
     };
-    if !health.lacks_only_room(excused) {
+    let is_accepted =
+        may_end && health.unplaced > 0 && health.missing() <= health.unplaced + excused;
+    if !is_accepted && !health.lacks_only_room(excused) {
         // Tasks that have just got their room have the whole time to start.
         let timeout = facts.group_or_removed(address.group()).service_timeout;
         let left = facts.timer(timeout, facts.elapsed(Timer::Placed, name)?);
         return (!left.is_zero()).then(|| waiting(left));
     }
     // The next revision may bring the room, and must not wait for this update.
-    let goes_on = facts.state.guard.may_end || update.revision != facts.state.revision;
+    let goes_on = may_end || update.revision != facts.state.revision;
     if goes_on && health.missing() > excused {
         let mut guard = plan.next_state.guard.clone();
         guard.excuse(name, health.missing());

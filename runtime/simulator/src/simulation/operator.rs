@@ -15,6 +15,7 @@ use kit_planner::{
 };
 use kit_sim::{CloudFault, NodeChange, Sender};
 
+use super::scheduler::NO_SUITABLE_NODE;
 use super::{Simulation, Task};
 use crate::cluster::ClusterChanges;
 use crate::fault::FaultKind;
@@ -543,7 +544,12 @@ impl Simulation {
                 Condition::UpdateStopped { because, .. } if !is_harmful => {
                     Some(resume(Some(because)))
                 }
-                Condition::ServiceHarmed(harm) if !is_harmful => Some(resume(Some(&harm.address))),
+                Condition::ServiceHarmed(harm) if !is_harmful => Some(ResumeOptions {
+                    address: Some(harm.address.clone()),
+                    // Another attempt would find no node either.
+                    permission: (harm.shortage.why.as_deref() == Some(NO_SUITABLE_NODE))
+                        .then_some(Permission::Outage),
+                }),
                 _ => None,
             }
         };

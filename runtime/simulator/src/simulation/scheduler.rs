@@ -29,6 +29,9 @@ use crate::stack::{ServiceOutage, StackService};
 
 const TICK: Duration = Duration::from_secs(1);
 
+/// Docker's error for a task that it cannot place.
+pub(super) const NO_SUITABLE_NODE: &str = "no suitable node";
+
 /// Docker's default restart delay.
 const RESTART_DELAY: Duration = Duration::from_secs(5);
 
@@ -999,7 +1002,7 @@ impl RunningService {
     fn list(&self, hosts: &HostsById) -> SwarmService {
         let listed = |task: &SimTask| {
             let error = match task.state {
-                TaskState::Unplaced => Some("no suitable node".to_owned()),
+                TaskState::Unplaced => Some(NO_SUITABLE_NODE.to_owned()),
                 TaskState::Failed => Some("task: non-zero exit (1)".to_owned()),
                 _ => None,
             };
