@@ -313,7 +313,7 @@ pub fn resume(
     ) {
         // A removed node that waits for this approval has no record.
         let known = spec.contains(address)
-            || (what.outages.contains(address) && state.last_good.get(address.group()).is_some())
+            || (what.outages.contains(address) && (spec.groups.contains_key(address.as_str()) || state.last_good.get(address.group()).is_some()))
             || spec.volume(address).is_some()
             || state.operations.contains_key(address)
             || state.failures.contains_key(address)
