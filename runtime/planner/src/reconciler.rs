@@ -69,7 +69,7 @@ pub struct Reconciler {
     /// Terminated managers, until a new machine is listed. Providers forget them.
     dead: BTreeMap<Address, Machine>,
     engine_started_at: Option<BootInstant>,
-    reported: BTreeSet<(Option<Address>, &'static str)>,
+    reported: BTreeSet<(Option<Address>, &'static str, bool)>,
 }
 
 /// A version of the cluster state, and the time when this controller first read it.

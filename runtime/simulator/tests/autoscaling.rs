@@ -107,3 +107,14 @@ fn periodic_load_removes_its_node_only_once_in_vain() {
     assert_eq!(lines_with(&run, "count changed from 2 to 3"), 2);
     assert!(lines_with(&run, "soon after its last removal") > 0);
 }
+
+#[test]
+fn overdue_wait_for_room_is_logged_as_needing_an_operator() {
+    let run = run(
+        range(2, 2),
+        &[reserving("web", 4, 1500)],
+        &["update 10s", "load 20s+20min"],
+    );
+    let mut lines = run.lines.iter();
+    assert!(lines.any(|line| line.kind == "action-required" && line.what.contains("have room")));
+}

@@ -12,7 +12,13 @@ impl Reconciler {
     /// same condition share one report. Steps resolve nothing yet, because they may be refused again.
     pub(super) fn record_plan(&mut self, plan: Plan, now: Now, out: &mut Vec<Effect>) {
         let Plan { blocked, steps, .. } = &plan;
-        let key = |blocked: &BlockedCondition| (blocked.address.clone(), blocked.reason.code());
+        let key = |blocked: &BlockedCondition| {
+            (
+                blocked.address.clone(),
+                blocked.reason.code(),
+                blocked.reason.needs_action(),
+            )
+        };
         let mut new: Vec<(&BlockedCondition, usize)> = Vec::new();
         for one in blocked
             .iter()
