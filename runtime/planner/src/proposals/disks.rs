@@ -26,9 +26,25 @@ pub(crate) fn hold_blank_nodes(plan: &mut PlanBuilder<'_>) {
 
 fn new_nodes<'a>(facts: &'a Facts<'_>, member: &'a Address) -> impl Iterator<Item = &'a Node> {
     let nodes = facts.swarm.nodes_of(member);
+    // Once the machine of a worker is gone, only its own claim names its member.
+    let is_stranger = |node: &Node| {
+        let mut own = facts
+            .observed
+            .member(member)
+            .machines
+            .iter()
+            .filter_map(|machine| machine.ip)
+            .chain(facts.spec.ip_of(member))
+            .peekable();
+        !node.is_ready()
+            && own.peek().is_some()
+            && node.ip.is_some_and(|ip| own.all(|own| own != ip))
+    };
     // The drained node of a slot that had the member's IP address stays ready for some seconds.
-    nodes.filter(|node| {
-        !node.is_recorded_as(member) && node.claim.iter().all(|claim| claim.address == *member)
+    nodes.filter(move |node| {
+        !node.is_recorded_as(member)
+            && !is_stranger(node)
+            && node.claim.iter().all(|claim| claim.address == *member)
     })
 }
 
