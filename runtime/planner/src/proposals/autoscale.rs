@@ -359,7 +359,9 @@ fn why_ignored(service: &SwarmService, node: &Node) -> String {
         .as_ref()
         .map_or(node.id.as_str(), Address::as_str);
     let name = &service.name;
-    if service.has_stale_task {
+    if service.pin.is_some() {
+        "it waits for the node with its data".to_owned()
+    } else if service.has_stale_task {
         format!(
             "{node} has room, but Docker ignores tasks that waited while their service changed; run `kitc docker service update --force {name}`"
         )
