@@ -188,7 +188,7 @@ pub enum Condition {
     AnotherDisrupted { address: Address },
     #[display("waiting: unavailable nodes of the group: {unavailable}, allowed: {allowed}")]
     Budget { unavailable: u32, allowed: u32 },
-    #[display("draining: {tasks} tasks left, {} at most", short_duration(*left))]
+    #[display("draining: {tasks} {} left, {} at most", if *tasks == 1 { "task" } else { "tasks" }, short_duration(*left))]
     Draining {
         tasks: u32,
         #[serde(rename = "left_ms", with = "serde_millis")]
