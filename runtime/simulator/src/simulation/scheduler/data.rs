@@ -138,6 +138,14 @@ impl Simulation {
                 true => DataOutcome::LostWithVolume,
                 false => DataOutcome::StartedElsewhere,
             });
+            let ordered = self
+                .cloud
+                .volumes_at(address)
+                .filter(|volume| self.history.released_volumes.contains(&volume.id));
+            service
+                .rows
+                .discarded
+                .extend(ordered.map(kit_sim::SimVolume::disk_id));
             return service
                 .rows
                 .discard(&address.owner().unwrap_or_else(|| address.clone()), &[]);

@@ -21,7 +21,7 @@ pub(super) struct Rows {
     /// Stores to which tasks have written since the last tick.
     open: BTreeSet<Store>,
     /// Disks whose loss the operator has accepted. Tasks may write to one until it is replaced.
-    discarded: BTreeSet<DiskId>,
+    pub(super) discarded: BTreeSet<DiskId>,
 }
 
 /// One place of a service's data on one disk.
