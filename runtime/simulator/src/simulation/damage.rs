@@ -2,11 +2,16 @@
 //! here, so that the exception holds only for that member and that time.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
 
 use kit_model::{Address, Timestamp};
 
 use super::Simulation;
 use crate::fault::{Fault, FaultKind};
+
+/// Pause before a controller repeats a request. Two stalls with less between them are one.
+const BETWEEN_REQUESTS: Duration = Duration::from_secs(10);
 
 /// Faults that have started.
 #[derive(Debug, Clone, Default)]
@@ -14,6 +19,8 @@ pub(super) struct Damage {
     members: BTreeMap<Address, Hit>,
     /// End of the last fault of each kind.
     ends: BTreeMap<FaultKind, Timestamp>,
+    /// Last time in which a controller planned nothing, because it waited for a lost answer.
+    stall: Range<Timestamp>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -28,6 +35,21 @@ impl Damage {
     pub(super) fn note_kind(&mut self, kind: FaultKind, end: Timestamp) {
         let known = self.ends.entry(kind).or_default();
         *known = end.max(*known);
+    }
+
+    /// Records that a controller waits from `at` until `timeout` for an answer.
+    pub(super) fn note_stall(&mut self, at: Timestamp, timeout: Timestamp) {
+        let is_new = self.stall.end + BETWEEN_REQUESTS < at;
+        self.stall = if is_new { at } else { self.stall.start }..timeout.max(self.stall.end);
+    }
+
+    /// Returns `time`, or the start of a stall that lasted until then.
+    pub(super) fn before_stall(&self, time: Timestamp) -> Timestamp {
+        if self.stall.end >= time {
+            time.min(self.stall.start)
+        } else {
+            time
+        }
     }
 
     /// Records that `fault` starts on a member, if it can take its node or its tasks.

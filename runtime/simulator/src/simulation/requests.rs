@@ -415,6 +415,7 @@ impl Simulation {
             }
             Some((FaultKind::LoseCall, _)) => {
                 self.watch.note_disturbance(timeout);
+                self.damage.note_stall(at, timeout);
                 return self.schedule(
                     timeout,
                     answer(Outcome::Unknown("no answer in time".to_owned())),
@@ -426,6 +427,9 @@ impl Simulation {
         if lost.is_some() {
             // The controller waits for the answer.
             self.watch.note_disturbance(timeout);
+            // The reconciler gives up by itself on an executor that hangs.
+            let limit = timeout + self.policy.call_timeout + self.policy.lease_duration;
+            self.damage.note_stall(at, arrival.clamp(timeout, limit));
         }
         self.deliver(arrival, sent, process, lost);
     }

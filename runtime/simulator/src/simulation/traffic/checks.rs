@@ -76,7 +76,7 @@ impl Simulation {
             watch.named.clear();
         }
         self.traffic.watch.was_blind |= self.damage.had(&BLINDING, self.at);
-        let asked = self
+        let accepted = self
             .blocked()
             .iter()
             .filter_map(|blocked| match &blocked.reason {
@@ -92,8 +92,8 @@ impl Simulation {
                 _ => None,
             });
         // The status names the service for which the operator allows an outage, or ends a stop.
-        let asked = Vec::from_iter(asked);
-        self.traffic.watch.named.extend(asked);
+        let accepted = Vec::from_iter(accepted);
+        self.traffic.watch.named.extend(accepted);
         // No request of a service that is down fails because of the change.
         self.traffic
             .watch
@@ -225,7 +225,10 @@ impl Simulation {
             return;
         };
         // A repair does not wait, also if the node has returned since Kit decided it.
-        if self.damage.was_hit(address, at - MAX_UNNOTICED) {
+        if self
+            .damage
+            .was_hit(address, self.damage.before_stall(at - MAX_UNNOTICED))
+        {
             return;
         }
         let balancer = node
@@ -328,6 +331,7 @@ impl Simulation {
         let has_orders = self.source_of_orders().is_some()
             && self.history.leader.is_some()
             && !self.damage.had(&[FaultKind::Pause], at)
+            && self.damage.before_stall(at) == at
             && !self.damage.had(&BLINDING, at);
         let mut overdue = None;
         for (id, agent) in &self.traffic.agents {
