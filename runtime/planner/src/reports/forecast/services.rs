@@ -234,7 +234,26 @@ fn effect_on(
     let last = replaced()
         .find_map(|node| node.address.as_ref())
         .filter(|_| staying <= 1 && health.destinations().any(is_removed));
-    if health.service.starts_first() && places >= health.wanted && last.is_none() {
+    // Nothing can move the tasks of the only manager.
+    let stops_in_place = leaving.iter().any(|node| {
+        health.tasks_on(&node.id) > 0
+            && node
+                .address
+                .iter()
+                .any(|address| spec.is_only_manager(address))
+    });
+    if spec.is_only_manager(address)
+        && !waits
+        && staying > 1
+        && health.tasks_on(&fullest.id) >= expected(health)
+    {
+        return Some((
+            format!("({size}, on the only manager) stops during that node's update"),
+            false,
+        ));
+    }
+    if health.service.starts_first() && places >= health.wanted && last.is_none() && !stops_in_place
+    {
         return None;
     }
     if staying <= 1 && !is_removed(fullest) && health.tasks_on(&fullest.id) >= expected(health) {
