@@ -60,7 +60,9 @@ impl ServiceForecast {
             let places = has_node.then(|| later.places(stays, new_nodes));
             let staying = later.destinations().filter(|node| stays(node)).count();
             let of_settings = effect_of_eviction(health, &evicted, places, staying, waits);
-            let of_machines = effect_on(later, &leaving, new_nodes, spec, waits);
+            let of_machines = effect_on(later, &leaving, new_nodes, spec, waits).or_else(|| {
+                effect_of_second_move(health, later, &evicted, &leaving, spec).filter(|_| !waits)
+            });
             match of_machines
                 .into_iter()
                 .chain(of_settings)
@@ -161,6 +163,56 @@ fn effect_of_eviction(
     Some((harm, true))
 }
 
+/// [`effect_on`] for tasks that leave the `evicted` nodes, and then meet the update of another one.
+/// `later` is the service once all nodes have their settings.
+fn effect_of_second_move(
+    health: &ServiceHealth<'_>,
+    later: &ServiceHealth<'_>,
+    evicted: &[&Node],
+    leaving: &[&Node],
+    spec: &Spec,
+) -> Option<(String, bool)> {
+    let staying = Vec::from_iter(later.destinations().filter(|node| !spec.removes(node)));
+    let replaced = Vec::from_iter(
+        staying
+            .iter()
+            .filter(|node| leaving.iter().any(|other| other.id == node.id)),
+    );
+    if evicted.is_empty() || replaced.is_empty() {
+        return None;
+    }
+    let others =
+        staying.len() - usize::from(!replaced.iter().all(|node| gets_successor(node, spec)));
+    if others == 0 {
+        let (size, last) = (size_of(health), replaced[0].address.as_ref()?);
+        return Some((
+            format!("({size}, only {last} remains) stops during that node's update"),
+            false,
+        ));
+    }
+    if health.service.starts_first() {
+        return None;
+    }
+    let nodes = if replaced.len() > 1 {
+        others
+    } else {
+        staying.len()
+    };
+    effect_of_move(health, health.most_per_node(saturating_count(nodes)), "")
+}
+
+/// True if the update of `node` creates the new machine before it drains this one.
+fn gets_successor(node: &Node, spec: &Spec) -> bool {
+    let group = node
+        .address
+        .as_ref()
+        .and_then(|address| spec.group_of(address));
+    // A machine with the IP address of a new member goes without a successor.
+    let is_in_the_way =
+        node.ip.is_some() && spec.members.values().any(|member| member.ip == node.ip);
+    !is_in_the_way && group.is_some_and(|group| group.max_surge.of(group.count) > 0)
+}
+
 /// Returns what happens to a service, and whether an operator must allow that. `None` if it stays
 /// within its budget.
 fn effect_on(
@@ -197,25 +249,15 @@ fn effect_on(
             true,
         ));
     }
-    let surges = |node: &Node| {
-        let group = node
-            .address
-            .as_ref()
-            .and_then(|address| spec.group_of(address));
-        // A machine with the IP address of a new member goes without a successor.
-        let is_in_the_way = node.ip.is_some() && spec.members.values().any(|it| it.ip == node.ip);
-        !is_in_the_way
-            && ids.contains(&node.id)
-            && !is_removed(node)
-            && group.is_some_and(|group| group.max_surge.of(group.count) > 0)
-    };
+
     // A successor is one more node that fits, if no node that is replaced lacks one.
     let replaced = || {
         health
             .destinations()
             .filter(|node| ids.contains(&node.id) && !is_removed(node))
     };
-    let has_successors = replaced().next().is_some() && replaced().all(surges);
+    let has_successors =
+        replaced().next().is_some() && replaced().all(|node| gets_successor(node, spec));
     let staying = health
         .destinations()
         .filter(|node| !is_removed(node))
