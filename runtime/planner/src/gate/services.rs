@@ -294,13 +294,24 @@ impl<'s> Gate<'_, 's> {
                 .filter(|_| is_stopped)
                 .map(|hazard| hazard.to_string());
         }
+        // Both nodes of a removed slot go together.
+        let own = disruption
+            .member
+            .observed
+            .nodes
+            .iter()
+            .filter(|own| self.facts.spec.removes(own));
         // An empty node may be the last place for the tasks of the others.
-        let is_needed = health.tasks_on(&node.id) > 0
+        let is_needed = own
+            .clone()
+            .chain([&node])
+            .any(|node| health.tasks_on(&node.id) > 0)
             || (health.service.fits(node) && health.service.hazard.is_none());
         let leaving = self
             .decisions
             .wave
             .iter()
+            .chain(own)
             .map(|other| &other.id)
             .chain([&node.id]);
         (is_needed && health.is_guarded())
