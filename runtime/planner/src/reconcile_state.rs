@@ -966,19 +966,17 @@ impl Observation<'_> {
 
 /// Returns a number that changes whenever a readiness port of `address` needs its whole delay again.
 fn withdrawal_level(observed: &ObservedState<'_>, address: &Address, operation: &Operation) -> u64 {
-    let member = observed.member(address);
-    // A new revision may keep the other one of a slot's two machines.
-    let has_two = member.live().nth(1).is_some();
-    let wanted = observed.spec.content_of(address);
-    let survivor = member
-        .live()
-        .find(|machine| has_two && Some(&machine.ownership.content) == wanted);
-    // A node whose machine is unknown gets no order, and opens its port by itself after a restart.
-    let gets_orders = member
-        .live()
-        .all(|machine| machine.state != MachineState::Unknown);
-    let level = (operation.generation.0 << 2)
-        + (u64::from(gets_orders) << 1)
-        + u64::from(operation.phase == Phase::Drain);
-    level ^ survivor.map_or(0, |machine| machine.ownership.generation.0 << u32::BITS)
+    let mut machines = observed.member(address).live();
+    let flags = [
+        operation.phase == Phase::Drain,
+        // Autoscaling may give a slot back, and remove it again.
+        observed.spec.contains(address),
+        // A node whose machine is unknown gets no order, and opens its port by itself after a restart.
+        machines.any(|machine| machine.state == MachineState::Unknown),
+    ];
+    flags
+        .into_iter()
+        .fold(operation.generation.0, |level, flag| {
+            level << 1 | u64::from(flag)
+        })
 }

@@ -173,6 +173,8 @@ impl Reconciler {
         {
             // A member can get orders from a revision that no plan has seen.
             memory.timers.reset(Timer::Demotion);
+            // It may open a port again, or keep the other one of a slot's two machines.
+            memory.timers.reset(Timer::PortClosed);
         }
         // A redeemed join ticket opens no lease. Otherwise many joins would delay the leader again
         // and again.
