@@ -484,12 +484,14 @@ impl ReconcileState {
         self.observed_at = self.observed_at.map(|observed_at| observed_at.max(boot));
     }
 
-    /// Gives new machines the time back in which this controller was frozen or could not observe.
-    /// They need it for their volumes and their join tickets.
+    /// Gives operations the time back in which this controller was frozen or could not observe.
+    /// New machines need it for their volumes and tickets, and former ones to lose their traffic.
     pub(crate) fn discount_interruption(&mut self, now: Now) {
         let pause = now.since(self.observed_at.unwrap_or(now.boot));
-        self.timers
-            .discount(Timer::Joining, pause.saturating_sub(LONGEST_ROUND));
+        for timer in [Timer::Joining, Timer::PortClosed, Timer::Operation] {
+            self.timers
+                .discount(timer, pause.saturating_sub(LONGEST_ROUND));
+        }
     }
 
     /// Restarts the time since the last election. A write stays unanswered if the quorum is lost,
