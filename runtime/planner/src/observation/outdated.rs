@@ -68,9 +68,9 @@ impl<'a> ObservedState<'a> {
         }
     }
 
-    /// Returns the machine that stays: the one with the volume, with a ready node, and with the
-    /// wanted configuration, in this order. Of two others the older one stays, because it has
-    /// proven itself.
+    /// Returns the machine that stays: the one with the volume, with a ready node, without another
+    /// member's IP address, and with the wanted configuration, in this order. Of two others the older
+    /// one stays, because it has proven itself.
     pub(crate) fn kept_machine(
         &self,
         address: &Address,
@@ -98,6 +98,7 @@ impl<'a> ObservedState<'a> {
                 holder == Some(&machine.id),
                 runs && node.is_some_and(|node| node.is_ready()),
                 (runs, node.is_some()),
+                self.ip_of_another(machine).is_none(),
                 is_wanted.then_some(generation),
                 Reverse(generation),
                 &machine.id,
