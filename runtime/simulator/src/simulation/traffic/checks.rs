@@ -304,10 +304,17 @@ impl Simulation {
                 .as_ref()
                 .is_some_and(|(spec, until)| *until >= since && !spec.contains(other))
         };
+        // A node that the file has closed may be down for weeks.
+        let is_out_of_service = |other: &Address| {
+            let group = self.wanted.group_of(other);
+            self.damage.was_hit(other, since)
+                && group.is_some_and(|group| group.availability_of(other) != Availability::Active)
+        };
         // The only node of a group has no standby to wait for.
         let other = self.cloud.sim_nodes().map(|it| it.address).find(|other| {
             other != address
                 && !is_new(other)
+                && !is_out_of_service(other)
                 && !self.may_have_outage(other)
                 && self
                     .groups_with(ip)
