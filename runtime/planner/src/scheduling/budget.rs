@@ -313,7 +313,9 @@ impl<'a> ServiceHealth<'a> {
         };
         let own = at_stake(node);
         let taken: u32 = wave.iter().map(|other| at_stake(other)).sum();
-        if own > 0 && lost + taken > 0 && lost + taken + own > self.budget() {
+        // Tasks that it has long lacked use none of its budget, but they serve no request either.
+        let takes_all = taken + own >= self.running && self.budget() < self.wanted;
+        if own > 0 && lost + taken > 0 && (takes_all || lost + taken + own > self.budget()) {
             return false;
         }
         if wave.is_empty() || own + taken == 0 {
