@@ -974,7 +974,7 @@ fn withdrawal_level(observed: &ObservedState<'_>, address: &Address, operation: 
         // Autoscaling may give a slot back, and remove it again.
         observed.spec.contains(address),
         // A node whose machine is unknown gets no order, and opens its port by itself after a restart.
-        machines.any(|machine| machine.state == MachineState::Unknown),
+        machines.any(Machine::is_running),
     ];
     flags
         .into_iter()
