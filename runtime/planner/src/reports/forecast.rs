@@ -26,7 +26,9 @@ use crate::reports::forecast::ports::PortForecast;
 use crate::reports::forecast::quorum::QuorumForecast;
 use crate::reports::forecast::services::{AffectedService, ServiceForecast};
 use crate::scheduling::data::{DataEffect, DataFate, DataView, shortened};
-use crate::scheduling::placement::{could_swap_nodes, may_stay, needs_manager_on, needs_pin};
+use crate::scheduling::placement::{
+    could_swap_nodes, ends_with_promotion, may_stay, needs_manager_on, needs_pin,
+};
 
 /// Effects of all changes that a cluster state asks for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -219,7 +221,7 @@ fn without_temporary_states(swarm: &SwarmView) -> SwarmView {
     swarm
 }
 
-/// Gives the nodes the labels and the availability of `spec`.
+/// Gives the nodes the roles, the labels and the availability of `spec`.
 fn with_settings(mut swarm: SwarmView, spec: &Spec, drain: Option<ManualDrain<'_>>) -> SwarmView {
     for node in &mut swarm.nodes {
         let Some(address) = node
@@ -239,6 +241,19 @@ fn with_settings(mut swarm: SwarmView, spec: &Spec, drain: Option<ManualDrain<'_
             Some(drain) if *drain.address == address => Availability::Drain,
             _ => wanted_availability(group, &address, node).unwrap_or(node.availability),
         };
+    }
+    if let Workload::Services(services) = &mut swarm.workload {
+        for service in Arc::make_mut(services) {
+            // A manager that a person has demoted gets its vote back.
+            let promoted = swarm
+                .nodes
+                .iter()
+                .filter(|node| ends_with_promotion(service, node, spec));
+            let promoted = BTreeSet::from_iter(promoted.map(|node| &node.id));
+            if let Some(eligible) = &mut service.eligible {
+                eligible.retain(|node| !promoted.contains(node));
+            }
+        }
     }
     swarm
 }
