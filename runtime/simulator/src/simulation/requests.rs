@@ -260,6 +260,7 @@ impl Simulation {
                         .take_fault(|kind| kind == FaultKind::CrashOnCommit)
                         .is_some() =>
                 {
+                    self.damage.note_kind(FaultKind::CrashOnCommit, self.at);
                     return self.crash(member, "after its write of the cluster state");
                 }
                 _ => {}
