@@ -159,7 +159,7 @@ fn awaits_next_holder(plan: &PlanBuilder<'_>, node: &Node) -> bool {
 
 /// True if a node must leave the floating IP of its group to another one: it is drained or
 /// paused, or it lacks a task with a port of the host. The other node runs all such tasks that
-/// this one does, so one node always keeps its port open.
+/// this one does, so one node always keeps its port open. A removed node needs a standby itself.
 fn has_better_peer(plan: &PlanBuilder<'_>, node: &Node) -> bool {
     let facts = plan.facts;
     let Some(ip) = facts.floating_ip_of(node) else {
@@ -178,6 +178,7 @@ fn has_better_peer(plan: &PlanBuilder<'_>, node: &Node) -> bool {
     };
     facts.peers(node, ip).any(|peer| {
         peer.availability == Availability::Active
+            && !facts.spec.removes(peer)
             && plan.is_standby(peer)
             && (node.availability != Availability::Active || has_all_and_more(peer))
     })
