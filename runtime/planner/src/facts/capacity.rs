@@ -210,7 +210,17 @@ impl<'a> Capacity<'a> {
         for template in self.templates.values() {
             for address in template.group.active_nodes() {
                 let nodes = &facts.observed.member(&address).nodes;
-                if facts.prospect(&address) != Prospect::Coming {
+                // The update of this node waits until a task has started on another one.
+                let is_left = |node: &&Node| {
+                    node.availability == Availability::Pause
+                        && facts
+                            .swarm
+                            .workload
+                            .services()
+                            .iter()
+                            .any(|service| service.is_leaving(&node.id))
+                };
+                if facts.prospect(&address) != Prospect::Coming || nodes.iter().any(is_left) {
                     continue;
                 }
                 rooms.push(match nodes.first().filter(|_| address.slot().is_none()) {
