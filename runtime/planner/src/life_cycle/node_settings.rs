@@ -100,7 +100,9 @@ pub(super) fn evict<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) 
         return Ok(());
     }
     let permit = admit(plan, Harm::Evict, member, node)?;
-    if wanted_labels(member.group, address, node).is_some() || !facts.will_drain(member, node) {
+    // New labels would stop the tasks that are still moving, so they follow the drain.
+    let needs_labels = !has_restricted && wanted_labels(member.group, address, node).is_some();
+    if needs_labels || !facts.will_drain(member, node) {
         return plan.apply_settings(permit);
     }
     plan.restrict(permit, |plan| {
