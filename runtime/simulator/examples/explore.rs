@@ -4,6 +4,7 @@
 //!
 //! - `--dense` draws the cluster and its stack, and many events of few kinds.
 //! - `--combinations` draws such events for one of 57 fixed clusters.
+//! - `--changes` draws overlapping changes of many kinds instead, for the same clusters.
 //! - `--autoscale` selects fixed clusters with a range and reservations.
 //! - `--mesh` adds readiness ports and a published port to fixed clusters. The port does not answer
 //!   on the updated machines of every second one.
@@ -103,6 +104,7 @@ fn main() {
     }));
     let schedule = |simulator: &Simulator, seed| match is_dense {
         _ if !chosen_faults.is_empty() => chosen_faults.clone(),
+        _ if has_flag("--changes") => simulator.schedule_of_changes(seed, &kinds),
         true => simulator.dense_schedule(seed, &kinds),
         false => simulator.schedule(seed, &kinds),
     };
@@ -139,7 +141,7 @@ fn main() {
     let broken = broken.into_inner().expect("no panic");
     let mut simulators = Simulators::new();
     let mut counts: BTreeMap<String, u64> = BTreeMap::new();
-    let mut shown = None;
+    let mut reduced = None;
     for (seed, run) in &broken {
         let violation = run.violation.as_ref().expect("a breach");
         let count = counts.entry(kind_of(violation)).or_default();
@@ -152,12 +154,12 @@ fn main() {
                 violation.at.as_millis(),
                 flags.join(" ")
             );
-            shown = Some(shortest);
+            reduced = Some(shortest);
         }
     }
     if runs == 1 {
         let simulator = simulators.of(first);
-        let faults = shown.unwrap_or_else(|| schedule(simulator, first));
+        let faults = reduced.unwrap_or_else(|| schedule(simulator, first));
         print_cluster(simulator.cluster());
         for line in simulator.run(first, &faults, Duration::ZERO, true).lines {
             let address = line

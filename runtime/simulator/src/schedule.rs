@@ -107,6 +107,30 @@ pub(crate) fn dense_schedule(
     draw.finish(seed)
 }
 
+/// Returns services, 2 to 5 changes of any kinds that overlap, and up to three other events. A dense
+/// schedule has only two kinds of changes, and its many faults excuse most outages.
+pub(crate) fn schedule_of_changes(
+    seed: u64,
+    cluster: &SimulatedCluster,
+    kinds: &BTreeSet<FaultKind>,
+) -> Vec<Fault> {
+    let mut draw = ScheduleGenerator::new(seed, cluster, kinds);
+    draw.window = Duration::from_mins(draw.random.within(1, 8));
+    let possible = kinds
+        .iter()
+        .copied()
+        .filter(|kind| cluster.can_have(*kind) && *kind != FaultKind::Load);
+    let (changes, others): (Vec<_>, Vec<_>) = possible.partition(|kind| kind.is_change());
+    draw.any_of(&[FaultKind::Deploy, FaultKind::DeployData], Duration::ZERO);
+    for (pool, fewest, most) in [(&changes, 2, 5), (&others, 0, 3)] {
+        for _ in 0..draw.random.within(fewest, most) {
+            let at = draw.time();
+            draw.any_of(pool, at);
+        }
+    }
+    draw.finish(seed)
+}
+
 struct ScheduleGenerator<'a> {
     random: Random,
     cluster: &'a SimulatedCluster,
