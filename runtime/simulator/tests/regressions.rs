@@ -430,3 +430,14 @@ fn timeline_says_that_a_command_has_no_effect() {
     assert!(says("only a named member can be paused") && !says("pauses the member"));
     assert!(says("Kit refuses the command"));
 }
+
+#[test]
+fn demoted_manager_that_waits_for_its_removal_asks_for_no_recovery() {
+    let cluster = SimulatedCluster::of_size(5, 0).expect("a cluster");
+    let faults = [(FaultKind::Resize, "10s"), (FaultKind::Pause, "35s+10min")]
+        .map(|(kind, text)| Fault::parse(kind, text).expect("a fault"));
+    let run = Simulator::new(cluster, Policy::default()).run(0, &faults, Duration::ZERO, true);
+    let has_line = |text| run.lines.iter().any(|line| line.what.contains(text));
+    assert!(has_line("is not a Swarm manager"));
+    assert!(!has_line("has seen no leader"));
+}

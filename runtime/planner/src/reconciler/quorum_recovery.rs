@@ -201,6 +201,10 @@ impl Reconciler {
                         .electing_since
                         .insert(electing_since.unwrap_or(now.boot)),
                 );
+                if waited >= ELECTION_TIMEOUT && self.is_retired(seen) {
+                    self.end_recovery();
+                    return self.record_plan(Plan::default(), now, out);
+                }
                 if waited >= ELECTION_TIMEOUT {
                     let why = format!(
                         "{} has seen no leader for {} ({why})",
@@ -218,6 +222,23 @@ impl Reconciler {
             }
             self.wait(condition, now, out);
         }
+    }
+
+    /// True if this manager is removed and demoted, and the machines of the others run. It never sees
+    /// a leader again, and its own machine may wait for a consent for days.
+    fn is_retired(&self, seen: &Observation) -> bool {
+        let spec = self
+            .cluster_state()
+            .and_then(|state| self.specs.get(&state.value.revision));
+        let Some((spec, inventory)) = spec.zip(self.last.inventory.as_ref()) else {
+            return false;
+        };
+        seen.leadership == Leadership::NotManager
+            && !spec.contains(&self.identity.member)
+            && spec
+                .managers()
+                .iter()
+                .all(|manager| inventory.running_machine_of(manager).is_some())
     }
 
     /// Sends the next requests of a recovery.
