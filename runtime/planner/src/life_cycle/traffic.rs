@@ -151,7 +151,7 @@ fn awaits_next_holder(plan: &PlanBuilder<'_>, node: &Node) -> bool {
     };
     // The gate waits for `report_timeout` longer than the delay, and the node needs a part of that.
     let limit = facts.policy.report_timeout * 2 / 3;
-    facts.can_hold_ip(node)
+    (facts.can_hold_ip(node) || facts.awaits_reports(ip))
         && facts.peers(node, ip).any(|peer| !facts.spec.removes(peer))
         && !facts.peers(node, ip).any(|peer| plan.keeps_ip(peer))
         && (facts.awaits_reports(ip) || !plan.gate().notice_left(address, limit).is_zero())
