@@ -195,6 +195,10 @@ pub(crate) fn failure_on_new_nodes(
     health: &ServiceHealth<'_>,
     updated: &BTreeMap<&NodeId, &Address>,
 ) -> Option<ServiceShortage> {
+    // A failure on a node that accepts no tasks any more could never be disproved.
+    health
+        .destinations()
+        .find(|node| updated.contains_key(&node.id))?;
     let tasks = || {
         health
             .service
