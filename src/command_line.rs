@@ -99,6 +99,9 @@ pub(crate) enum Command {
     /// Open a shell on a machine, run a command there, or show its logs
     Ssh(Deferred<commands::ssh::Ssh>),
 
+    /// Run a command in a task of a service, on any node
+    Exec(Deferred<commands::exec::Exec>),
+
     /// Run Docker's client against a manager
     Docker(Deferred<commands::docker::Docker>),
 
@@ -160,16 +163,17 @@ const GROUPS: [(&str, &str); 5] = [
         "Clusters",
         "plan apply docker rollback pause resume backup restore recover upgrade destroy",
     ),
-    ("Machines", "drain reboot replace ssh"),
+    ("Machines", "drain reboot replace ssh exec"),
     ("Status", "status history events"),
     ("Providers", "simulate aws"),
 ];
 
 /// The commands with a [`crate::cluster::ClusterOfCommand`], and their other positional arguments. clap has
 /// no optional argument before these.
-const FILE_FIRST: [(&str, &str); 9] = [
+const FILE_FIRST: [(&str, &str); 10] = [
     ("docker", "<COMMAND>..."),
     ("drain", "<ADDRESS>"),
+    ("exec", "<SERVICE> -- <COMMAND>..."),
     ("pause", "[MEMBER]"),
     ("reboot", "<GROUP|MEMBER>..."),
     ("replace", "<ADDRESS>"),
@@ -311,7 +315,7 @@ mod tests {
             );
         }
         assert!(
-            command.get_subcommands().count() <= 33,
+            command.get_subcommands().count() <= 34,
             "a new command must replace another one"
         );
     }

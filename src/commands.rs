@@ -12,6 +12,7 @@ pub(crate) mod diff;
 pub(crate) mod docker;
 pub(crate) mod drain;
 pub(crate) mod events;
+pub(crate) mod exec;
 pub(crate) mod explain;
 pub(crate) mod fmt;
 pub(crate) mod history;
@@ -96,6 +97,7 @@ pub(crate) fn run(arguments: CommandLine, console: &mut Console) -> Result<Exit,
         Command::Reboot(command) => Box::pin(command.0.run(console)),
         Command::Drain(command) => Box::pin(command.0.run(console)),
         Command::Docker(command) => Box::pin(command.0.run(console)),
+        Command::Exec(command) => Box::pin(command.0.run(console)),
         Command::Ssh(command) => Box::pin(command.0.run(console)),
         Command::Restore(command) => Box::pin(command.0.run(console)),
         Command::Backup(command) => Box::pin(command.0.run(console)),

@@ -2,10 +2,11 @@
 //! another one.
 
 use std::net::IpAddr;
+use std::process::Command;
 use std::sync::Arc;
 
 use kit_model::{Address, Inventory, Machine, MachineId, MachineState, Spec};
-use kit_operator::{Operator, Route};
+use kit_operator::{ClusterView, Operator, Route};
 use kit_provider::Shell;
 use kit_system::codes::PROVIDER_SILENT;
 use kit_system::ssh::SshLogin;
@@ -36,6 +37,48 @@ pub(crate) enum Access {
     Shell(Shell),
 }
 
+impl Access {
+    /// Returns the way to the running machine with this first address.
+    pub(crate) async fn to(
+        operator: &Operator,
+        view: ClusterView,
+        cluster_args: &ClusterArgs,
+        address: &Address,
+    ) -> Result<Self, Failure> {
+        let hosts =
+            Hosts::in_view(operator, view, cluster_args, None, Some(address.as_str())).await?;
+        let found = hosts.running.into_iter().next();
+        found.map(|host| host.access).ok_or_else(|| {
+            Failure::new(
+                kit_system::codes::NO_SUCH_MEMBER,
+                format!("{address} has no running machine"),
+            )
+            .with_help("`kitc status` lists the machines")
+        })
+    }
+
+    /// Returns the command that runs a program as root, with exactly these arguments.
+    pub(crate) fn as_root(&self, words: &[&str], has_terminal: bool) -> Command {
+        match self {
+            Self::Ssh(login) => {
+                // Only a NUL cannot be quoted, and no argument of a process has one.
+                let line = shlex::try_join(words.iter().copied()).unwrap_or_default();
+                login.session_as_root(&line, has_terminal)
+            }
+            Self::Shell(shell) => {
+                let own = if has_terminal {
+                    &shell.terminal
+                } else {
+                    &shell.exec
+                };
+                let mut command = Command::new(own.first().map_or("", String::as_str));
+                command.args(own.iter().skip(1)).args(words);
+                command
+            }
+        }
+    }
+}
+
 impl Hosts {
     /// Lists the machines, also while the Swarm has no leader. `user` overrides the SSH user. With
     /// `only`, the others are left out.
@@ -45,7 +88,23 @@ impl Hosts {
         user: Option<&str>,
         only: Option<&str>,
     ) -> Result<Self, Failure> {
-        let view = operator.view(None).await?;
+        Self::in_view(
+            operator,
+            operator.view(None).await?,
+            cluster_args,
+            user,
+            only,
+        )
+        .await
+    }
+
+    async fn in_view(
+        operator: &Operator,
+        view: ClusterView,
+        cluster_args: &ClusterArgs,
+        user: Option<&str>,
+        only: Option<&str>,
+    ) -> Result<Self, Failure> {
         let spec = view.last_spec().cloned();
         let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
         let moves = spec

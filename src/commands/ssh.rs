@@ -128,7 +128,7 @@ fn command(words: &[String]) -> Command {
 }
 
 /// Returns only if the program cannot be started.
-fn exec(command: &mut Command) -> Failure {
+pub(super) fn exec(command: &mut Command) -> Failure {
     let error = command.exec();
     Failure::new(
         codes::NO_LOGIN,

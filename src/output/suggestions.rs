@@ -3,7 +3,7 @@
 use itertools::Itertools as _;
 
 /// Commands that act on one cluster.
-const OF_A_CLUSTER: &str = "apply backup docker drain events history pause plan reboot recover replace restore resume rollback ssh status upgrade";
+const OF_A_CLUSTER: &str = "apply backup docker drain events exec history pause plan reboot recover replace restore resume rollback ssh status upgrade";
 
 /// Words that select a cluster, quoted for a shell.
 #[derive(Clone, Debug, Default)]

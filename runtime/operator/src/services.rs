@@ -3,6 +3,7 @@
 pub(crate) mod data_risks;
 mod drain;
 mod held;
+mod tasks;
 
 use itertools::Itertools as _;
 use kit_model::{

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{Cluster, FILE};
 
 /// Each command with arguments for which it must fail, because `absent.kit` does not exist.
-const FAILING: [&str; 30] = [
+const FAILING: [&str; 31] = [
     "init ./absent/absent.kit",
     "check ./absent.kit",
     "fmt ./absent.kit",
@@ -33,6 +33,7 @@ const FAILING: [&str; 30] = [
     "reboot ./absent.kit workers",
     "replace ./absent.kit workers.1",
     "ssh ./absent.kit workers.1",
+    "exec ./absent.kit web -- true",
     "status ./absent.kit",
     "history ./absent.kit",
     "events ./absent.kit",

@@ -94,6 +94,17 @@ impl ClusterView {
             .with_code(codes::NO_MANAGER_ANSWERS)
     }
 
+    /// The same for its services.
+    pub(crate) fn require_services(&self) -> Result<&[kit_model::SwarmService]> {
+        match &self.require_swarm()?.workload {
+            kit_model::Workload::Unreadable(why) => Err(OperatorError::new(
+                codes::NO_MANAGER_ANSWERS,
+                format!("cannot read the services: {why}"),
+            )),
+            workload => Ok(workload.services()),
+        }
+    }
+
     /// Returns the conditions that the leader's controller reports.
     pub(crate) fn leader_conditions(&self) -> &[BlockedCondition] {
         self.leader_status().map_or(&[], |status| &status.blocked)

@@ -273,6 +273,21 @@ impl SshLogin {
         ssh
     }
 
+    /// Like [`Self::as_root`], for a command that may run for hours, with or without a terminal. It
+    /// ends a minute after the machine has stopped answering.
+    #[must_use]
+    pub fn session_as_root(&self, line: &str, has_terminal: bool) -> Command {
+        let mut ssh = Command::new(ssh_program());
+        ssh.args([
+            if has_terminal { "-t" } else { "-T" },
+            "-o",
+            "ServerAliveInterval=15",
+        ]);
+        let mut ssh = self.with(ssh);
+        ssh.arg(format!("{AS_ROOT} {line}"));
+        ssh
+    }
+
     /// Runs a command, and returns its output or the last line of its error output. The whole
     /// command counts as a login of [`limited_login`].
     pub async fn run(&self, command: RootCommand<'_>) -> Result<Vec<u8>, SshError> {
