@@ -110,10 +110,10 @@ pub(crate) enum Command {
     /// Patch and reboot hosts, with the drains and quorum rules of an update
     Reboot(Deferred<commands::reboot::Reboot>),
 
-    /// Restore a backup, if all managers have lost their Swarm state
+    /// Restore a service, a member that has lost its disk, or the whole cluster
     Restore(Deferred<commands::restore::Restore>),
 
-    /// Write an encrypted backup of the Swarm: services, secrets, configs and revisions
+    /// Take, list or check backups of the Swarm and of the data of services
     Backup(Deferred<commands::backup::Backup>),
 
     /// Recover a cluster that has lost its quorum
@@ -177,7 +177,7 @@ const FILE_FIRST: [(&str, &str); 10] = [
     ("pause", "[MEMBER]"),
     ("reboot", "<GROUP|MEMBER>..."),
     ("replace", "<ADDRESS>"),
-    ("restore", "--identity <KEY> <BACKUP>"),
+    ("restore", "[SERVICE|MEMBER|BACKUP]"),
     ("resume", "[ADDRESS]"),
     ("rollback", "[REVISION]"),
     ("ssh", "<[USER@]ADDRESS> [-- <COMMAND>...]"),

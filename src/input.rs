@@ -13,8 +13,9 @@ use std::path::PathBuf;
 use clap::Args;
 use itertools::Itertools as _;
 use kit_compiler::{Compiled, Inputs, Lookup, Sources, Step};
-use kit_graph::Graph;
+use kit_graph::{Graph, Value};
 use kit_lang::SourceId;
+use kit_lang::ast::{AstNode as _, Decl};
 
 use self::load::{cluster_file, cluster_file_of, load_program};
 use crate::data_sources::{Answers, DataSourceResolver};
@@ -88,6 +89,27 @@ impl Input {
         built.ok_or(Failure::Reported)
     }
 
+    /// Compiles the file, although secrets may be missing: a backup has all except its own.
+    pub(crate) fn with_given_secrets(&self, console: &mut Console) -> Result<Compiled, Failure> {
+        let (mut findings, mut resolver) = (
+            Findings::default(),
+            DataSourceResolver::for_file(&self.file),
+        );
+        let built = self.read(&mut findings).and_then(|(root, mut inputs)| {
+            for name in required_secrets(findings.sources.text(root)) {
+                inputs.add_committed(
+                    &mut findings.sources,
+                    "the backup",
+                    &name,
+                    Value::Secret(name.clone()),
+                );
+            }
+            findings.compile(root, &mut inputs, |lookups| resolver.answer(lookups))
+        });
+        findings.show(console);
+        built.ok_or(Failure::Reported)
+    }
+
     /// Reads the file and its inputs. None if either has errors.
     pub(crate) fn read(&self, findings: &mut Findings) -> Option<(SourceId, Inputs)> {
         let cluster = cluster_file(&self.file);
@@ -106,6 +128,23 @@ impl Input {
         }
         Some((root, inputs))
     }
+}
+
+/// Returns the names of the parameters of the type `secret<string>`.
+fn required_secrets(text: &str) -> Vec<String> {
+    let parse = kit_lang::parse(text);
+    let names = parse
+        .file()
+        .declarations()
+        .filter_map(|declaration| match declaration {
+            Decl::Param(param)
+                if param.ty()?.syntax().text() == "secret<string>" && param.default().is_none() =>
+            {
+                Some(param.name()?.text().to_string())
+            }
+            _ => None,
+        });
+    names.collect()
 }
 
 impl Findings {

@@ -78,6 +78,11 @@ services:
       endpoint_mode: dnsrr
       # Without this, Docker would start it on another node, with an empty volume.
       placement: { constraints: [node.labels.database == true] }
+      labels:
+        kit.backup.dump: pg_dumpall -U postgres --clean --if-exists
+        # The new server has the role postgres already.
+        kit.backup.load: sed -E '1,/^.connect/{/^(DROP|CREATE) ROLE (IF EXISTS )?postgres;/d}' | psql -U postgres -v ON_ERROR_STOP=1
+        kit.backup.check: psql -U postgres -Atc 'select 1 from orders limit 1' | grep 1
 
 networks:
   web: { name: web }

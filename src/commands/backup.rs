@@ -1,4 +1,6 @@
-//! `kitc backup`: writes an encrypted backup of the Swarm, or verifies one.
+//! `kitc backup`: takes, lists or checks backups, in the repository or as a file.
+
+mod data;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -14,13 +16,16 @@ use crate::output::printable::printable;
 use crate::output::timestamp;
 use crate::{Console, Exit, Failure, files};
 
-/// Write an encrypted backup of the Swarm: services, secrets, configs and revisions
+/// Take, list or check backups of the Swarm and of the data of services
 #[derive(Args)]
 #[command(after_help = "\
-Docker keeps running. The backup has each change that the Swarm confirmed before the command
-started. It does not have images or the data in Docker's volumes.
+--data, --list and --check use the `repository` of the cluster's `backup`. Without them, the command
+writes an encrypted file with the Swarm: services, secrets, configs and revisions, but no data of
+services. Docker keeps running.
 
 Examples:
+  kitc backup --data                                   back up all data and the Swarm now
+  kitc backup --check --service shop_db                restore a copy, and run its check
   age-keygen -o backup.key                             create a key, and print its public key
   kitc backup --recipient age1... --output shop.age    write a backup
   kitc backup --verify shop.age --identity backup.key  check a stored one
@@ -28,6 +33,9 @@ Examples:
 pub(crate) struct Backup {
     #[command(flatten)]
     cluster: AnyCluster,
+
+    #[command(flatten)]
+    data: data::DataArgs,
 
     /// Encrypt to this public key of age; may be repeated [default: the `recipients` in the
     /// cluster's file]
@@ -58,10 +66,19 @@ impl Backup {
             return Ok(Exit::Success);
         }
         let operator = self.cluster.operator(console).await?;
+        if self.data.is_given() {
+            return self
+                .data
+                .run(&operator.for_display(), &self.cluster.cluster_args, console)
+                .await;
+        }
         let mut recipients = self.recipient;
         if recipients.is_empty() {
             let schedule = operator.committed_spec().await?.backup.clone();
-            recipients = schedule.ok_or_else(no_recipient)?.recipients;
+            recipients = schedule
+                .filter(|it| !it.recipients.is_empty())
+                .ok_or_else(no_recipient)?
+                .recipients;
         }
         let backup = operator.take_backup(&recipients).await?;
         let default_name = || backup_file_name(operator.cluster(), backup.origin.taken_at).into();
@@ -81,7 +98,7 @@ impl Backup {
 
 fn no_recipient() -> Failure {
     Failure::new(codes::BACKUP_FAILED, "a backup needs a key")
-        .with_help("add --recipient with the public key that `age-keygen -o backup.key` prints")
+        .with_help("add --recipient with the public key that `age-keygen -o backup.key` prints, or --data for a backup in the `repository`")
 }
 
 /// Creates the file. An earlier backup is never replaced.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use kit_agent::{BootPaths, SUPERVISOR_SOCKET, Supervision};
+use kit_backup::Message;
 use kit_provider::KitcError;
 use kit_system::event_log::EventLog;
 use kit_system::machine::{BOOT_DOCUMENT, ENGINE_STATE, boot_document_at};
@@ -72,6 +73,10 @@ pub(crate) struct Boot {
     /// Give the archive on standard input to the boot, for `kitc restore`
     #[arg(long, hide = true, group = "mode")]
     restore: bool,
+
+    /// Run the backup or restore on standard input, until that is closed
+    #[arg(long, hide = true, group = "mode")]
+    data: bool,
 
     /// Run the ensemble of this machine and report its health
     #[arg(long, hide = true, group = "mode")]
@@ -141,6 +146,9 @@ impl Boot {
             kit_agent::run_ensemble(&paths, Arc::new(events), interrupt::received()).await?;
             return Ok(Exit::Success);
         }
+        if self.data {
+            return run_data_job(&paths).await;
+        }
         if self.facts {
             kit_agent::report_facts(paths, Arc::new(events)).await?;
             return Ok(Exit::Success);
@@ -195,6 +203,28 @@ impl Boot {
         );
         Ok(Exit::Problem)
     }
+}
+
+async fn run_data_job(paths: &BootPaths) -> Result<Exit, Failure> {
+    let mut line = String::new();
+    std::io::stdin().read_line(&mut line)?;
+    // The parser's error may quote a secret.
+    let why = "this kitc does not know the job";
+    let job = serde_json::from_str(&line)
+        .map_err(|_| Failure::new(kit_system::codes::BACKUP_FAILED, why))?;
+    let closed = tokio::task::spawn_blocking(|| std::io::stdin().read(&mut [0]));
+    let cancelled = async {
+        tokio::select! {
+            _ = closed => {}
+            () = interrupt::received() => {}
+        }
+    };
+    let send = |message: Message| writeln!(std::io::stdout(), "{}", serde_json::json!(message));
+    let progress = |text| drop(send(Message::Progress(text)));
+    send(Message::Done(
+        kit_agent::run_data_job(paths, job, &progress, cancelled).await?,
+    ))?;
+    Ok(Exit::Success)
 }
 
 /// Answer requests on a host; Kit runs this itself over SSH

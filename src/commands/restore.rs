@@ -1,4 +1,7 @@
-//! `kitc restore`: restores a backup to a cluster whose managers have all lost their Swarm state.
+//! `kitc restore`: restores the data of services, or a cluster whose managers have all lost their
+//! Swarm state.
+
+mod data;
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -19,22 +22,36 @@ use crate::output::progress::ProgressDisplay;
 use crate::output::{confirm, plan};
 use crate::{Console, Exit, Failure};
 
-/// Restore a backup, if all managers have lost their Swarm state
+/// Restore a service, a member that has lost its disk, or the whole cluster
 #[derive(Args)]
 #[command(after_help = "Examples:
+  kitc restore managers.m3                     a member that has lost its disk
+  kitc restore shop_db --at 2h                 a service, from a backup that is at least that old
+  kitc restore cluster.kit --secret backup_key=@.secrets/repository.key
+                                               all that is lost: the Swarm, and the data of members
   kitc restore cluster.kit shop.age --identity .secrets/backup.key
+                                               only the Swarm, from a file
+
+The command shows the age of each backup, and asks. It keeps the data that it replaces. After an
+interruption, run it again.
 
 The Swarm starts with the revision in the backup, and runs its scripts. With a cluster file, the
 command first shows how that revision differs, and commits the file afterwards.
 
 For the snapshot of a member's volume, see `kitc replace --help`.")]
 pub(crate) struct Restore {
-    /// File that `kitc backup` has written
-    backup: PathBuf,
+    /// Service, or member that waits for its data; with --identity, a file of `kitc backup`
+    /// [default: all that is lost]
+    #[arg(value_name = "SERVICE|MEMBER|BACKUP")]
+    target: Option<String>,
 
-    /// File with the private key that decrypts the backup
-    #[arg(long, short, value_name = "KEY", conflicts_with = "via")]
-    identity: PathBuf,
+    /// File with the private key that decrypts BACKUP
+    #[arg(long, short, value_name = "KEY", requires = "target")]
+    #[arg(conflicts_with_all = ["via", "at", "from", "on"])]
+    identity: Option<PathBuf>,
+
+    #[command(flatten)]
+    data: data::DataArgs,
 
     /// Skip the confirmation prompts
     #[arg(long, short)]
@@ -45,14 +62,51 @@ pub(crate) struct Restore {
 }
 
 impl Restore {
+    pub(crate) async fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
+        if let Some((file, identity)) = self.target.as_ref().zip(self.identity.as_ref()) {
+            let backup = open_backup(file.as_ref(), identity)?;
+            return self.restore_swarm(&backup, console).await;
+        }
+        if let Some(input) = self.cluster.input().filter(|_| self.target.is_none())
+            && !self.has_swarm(console).await
+        {
+            self.cluster.cluster_args = self.cluster.cluster_args.reopened();
+            let backup = self.data.fetch_swarm(&input, console).await?;
+            self.restore_swarm(&backup, console).await?;
+            self.cluster.cluster_args = self.cluster.cluster_args.reopened();
+        }
+        let operator = self.cluster.operator(console).await?;
+        self.data
+            .restore(
+                self.target.as_deref(),
+                &operator,
+                &self.cluster.cluster_args,
+                self.yes,
+                console,
+            )
+            .await?;
+        Ok(Exit::Success)
+    }
+
+    /// True if the Swarm answers, and no restore of it is unfinished.
+    async fn has_swarm(&self, console: &mut Console) -> bool {
+        match self.cluster.operator(console).await {
+            Ok(operator) => operator
+                .data_layout()
+                .await
+                .is_ok_and(|it| !it.is_restoring),
+            Err(_) => false,
+        }
+    }
+
     /// Starts the Swarm from the backup, commits the cluster's file if one is given, and lets the other
     /// machines join.
-    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let (backup, mut cluster, yes) = (
-            &open_backup(&self.backup, &self.identity)?,
-            self.cluster,
-            self.yes,
-        );
+    async fn restore_swarm(
+        &mut self,
+        backup: &Backup,
+        console: &mut Console,
+    ) -> Result<Exit, Failure> {
+        let (cluster, yes) = (&mut self.cluster, self.yes);
         let (origin, name) = (&backup.origin, &backup.graph.cluster.name);
         let stored = Revision::of(&backup.graph)?;
         let graph = match cluster.input() {
@@ -67,14 +121,19 @@ impl Restore {
         let spec = &*wanted.spec;
         console.moves.clone_from(&spec.moves);
         check_same_cluster(backup, &stored.spec, spec, cluster.cluster_args.selected())?;
-        let operator = open(&cluster, &graph)?;
-        writeln!(console.out(), "the backup is intact: {}", describe(backup))?;
+        let operator = open(cluster, &graph)?;
+        writeln!(
+            console.out(),
+            "the backup is intact: {}, {} old",
+            describe(backup),
+            kit_model::short_duration(operator.now().wall - origin.taken_at)
+        )?;
         if operator.check_restore(origin, spec).await? == RestoreStage::Needed {
             writeln!(
                 console.out(),
                 "Services, secrets and configs return to that time. Services that were created later are stopped.\n\
              All tasks that are newer than the backup stop at once, also those of unchanged services; Docker starts others.\n\
-             The backup has no data of services. A member that has lost such data takes no task until you decide [KIT7110].\n\
+             A member that has lost data of services takes no task until that is restored too, or given up [KIT7110].\n\
              Kit no longer knows of a worker that got another disk after the backup: that one takes tasks.\n\
              {} starts the Swarm. The other managers, and workers that joined later, join as new nodes.",
                 origin.member.current(&spec.moves)
@@ -113,7 +172,7 @@ impl Restore {
             writeln!(console.out(), "{address} joins as a new node")?;
         }
         console.suggestions = cluster.cluster_args.suggestions(name, None);
-        console.print(&format!("{name} is restored; its controller brings the other nodes back, and `kitc status` shows the progress"))?;
+        console.print(&format!("the Swarm of {name} is restored; its controller brings the other nodes back, and `kitc status` shows the progress"))?;
         notices::warn_if_on_hold(&operator, origin.paused.as_deref(), console).await?;
         Ok(Exit::Success)
     }

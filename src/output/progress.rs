@@ -22,6 +22,9 @@ const MAX_LINES: usize = 20;
 /// Waits that one line of a log names.
 const MAX_LOGGED: usize = 3;
 
+/// Interval at which a log shows a long copy.
+const LOG_EVERY: Duration = Duration::from_secs(5);
+
 /// The live lines at the end of a terminal.
 static LIVE: OnceLock<MultiProgress> = OnceLock::new();
 
@@ -74,6 +77,7 @@ pub(crate) struct ProgressDisplay {
     bar: Option<ProgressBar>,
     /// The last line of a log.
     logged: Mutex<String>,
+    logged_at: Mutex<Instant>,
     /// The targets as last reported.
     targets: Mutex<Vec<TargetProgress>>,
     moves: Moves,
@@ -93,8 +97,23 @@ impl ProgressDisplay {
         Self {
             bar,
             logged: Mutex::default(),
+            logged_at: Mutex::new(Instant::now()),
             targets: Mutex::default(),
             moves: moves.clone(),
+        }
+    }
+
+    /// Shows what a machine does. Unlike [`Progress::waits_for`], a log gets at most one line in
+    /// [`LOG_EVERY`].
+    pub(crate) fn activity(&self, text: &str) {
+        let mut logged_at = self.logged_at.lock();
+        match &self.bar {
+            Some(bar) => bar.set_message(printable_line(&self.moves.in_text(text)).into_owned()),
+            None if logged_at.elapsed() >= LOG_EVERY => {
+                *logged_at = Instant::now();
+                self.step(text);
+            }
+            None => {}
         }
     }
 

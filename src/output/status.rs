@@ -82,6 +82,9 @@ pub(crate) fn write(report: &Report, all: bool, console: &mut Console) -> Result
             None => format!("Load balancer {address}: {name}, {healthy} of {all} targets healthy"),
         })?;
     }
+    for text in report.backup_lines(all) {
+        line(&text)?;
+    }
     for warning in &report.warnings {
         line(&format!("Warning: {warning}"))?;
     }

@@ -53,6 +53,7 @@ struct State<'a> {
     causes: Vec<ConditionGroup>,
     unreachable_causes: &'a [String],
     warnings: &'a [String],
+    backups: Vec<String>,
     rows: Vec<Row>,
     /// The table of facts, with its header. Empty if no node has reported.
     facts: Vec<[String; 8]>,
@@ -108,6 +109,7 @@ impl<'a> State<'a> {
             causes: report.causes(),
             unreachable_causes: &report.connection_errors,
             warnings: &report.warnings,
+            backups: report.backup_lines(report.backups.len() <= MAX_ROWS),
             rows,
             left_out,
         }

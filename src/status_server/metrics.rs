@@ -102,6 +102,7 @@ fn cluster_of(report: &Report, out: &mut Exposition) {
     conditions_of(report, out);
     services_of(report, out);
     facts_of(report, out);
+    backups_of(report, out);
     out.gauge(
         "kit_failed_replacements",
         "Failed replacements in a row, summed over all members.",
@@ -220,6 +221,26 @@ fn services_of(report: &Report, out: &mut Exposition) {
                 &[("service", &shortage.service)],
                 shortage.wanted.saturating_sub(shortage.running),
             );
+        }
+    }
+}
+
+fn backups_of(report: &Report, out: &mut Exposition) {
+    let mut backups = Vec::from_iter(report.backups.iter().filter(|it| it.known));
+    backups.sort_by_key(|it| it.last_good.map(|it| it.taken_at));
+    out.family(
+        "kit_backup_age_seconds",
+        GAUGE,
+        "Age of the last good backup; +Inf without one. That of the Swarm has no service.",
+    );
+    for backup in backups.into_iter().take(MAX_NODES) {
+        let labels = [
+            ("service", backup.service.as_deref().unwrap_or_default()),
+            ("member", backup.member.as_str()),
+        ];
+        match backup.last_good {
+            Some(last) => out.sample(&labels, (report.observed_at - last.taken_at).as_secs()),
+            None => out.sample(&labels, "+Inf"),
         }
     }
 }

@@ -156,6 +156,8 @@ function show(answer) {
     causes(answer);
     nodes(state);
     machines(state);
+    fill("backups", state.backups.map((text) => words(make("li", "note"), text)));
+    at("backups-section").hidden = state.backups.length === 0;
   }
   timeline(answer.events);
 }

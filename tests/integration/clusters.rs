@@ -1845,6 +1845,7 @@ fn every_command_with_json_output_prints_only_json() {
     let commands: &[&[&str]] = &[
         &["apply", "tested.kit", "--yes"],
         &["apply", FILE, "--yes", "--no-wait"],
+        &["backup", "--list"],
         &["boot", "missing.json"],
         &["check", "wrong.kit"],
         &["diff", FILE, "tested.kit"],
@@ -1864,9 +1865,10 @@ fn every_command_with_json_output_prints_only_json() {
         let values: Result<Vec<Value>, _> = serde_json::Deserializer::from_slice(&output.stdout)
             .into_iter()
             .collect();
-        // Only a machine of a cluster can boot.
+        // Only a real machine can boot, or read a repository: the drill `data-backups` reads that JSON.
         assert!(
-            values.is_ok_and(|values| !values.is_empty() || command[0] == "boot"),
+            values
+                .is_ok_and(|values| !values.is_empty() || ["boot", "backup"].contains(&command[0])),
             "{command:?}: {output:?}"
         );
     }

@@ -40,6 +40,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "kit-swarm-conformance",
         ],
     ),
+    (
+        "kit-backup",
+        &["kit-graph", "kit-model", "kit-system", "kit-swarm"],
+    ),
     ("kit-join", &["kit-graph", "kit-model", "kit-system"]),
     (
         "kit-provider",
@@ -77,6 +81,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "kit-system",
             "kit-join",
             "kit-provider",
+            "kit-backup",
         ],
     ),
     (
@@ -151,6 +156,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "kit-controller",
             "kit-agent",
             "kit-operator",
+            "kit-backup",
             "kit-manager",
             "kit-plugin",
             CLOUD,

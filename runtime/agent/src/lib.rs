@@ -39,6 +39,7 @@ pub use boot::{
     keep_host_name, last_boot_error, maintenance_report, manager_state, receive_backup,
     take_backup,
 };
+pub use daemons::data_jobs::run_data_job;
 pub use daemons::ensemble::run_ensemble;
 pub use daemons::facts::report_facts;
 pub use daemons::rebalance::report_rebalance;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use kit_join::{NodeAnswer, NodeIdentity, NodeRequest, ask_managers};
 use kit_model::{
-    MachineFacts, Monitoring, NodeContents, NodeId, NotifierState, ProbeTarget, ProbeTargets,
-    Timestamp,
+    BackupFacts, MachineFacts, Monitoring, NodeContents, NodeId, NotifierState, ProbeTarget,
+    ProbeTargets, Timestamp,
 };
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::{atomic_file, private_directory};
@@ -73,6 +73,9 @@ pub struct PublishedMonitor {
     /// Last contents of each node, with the time of its last report.
     #[serde(default)]
     contents: BTreeMap<NodeId, (Timestamp, NodeContents)>,
+    /// The same for its backups.
+    #[serde(default)]
+    backups: BTreeMap<NodeId, (Timestamp, BackupFacts)>,
     /// Error of the last run of the script `notify`.
     pub notify_failure: Option<String>,
 }
@@ -94,6 +97,12 @@ impl PublishedMonitor {
             .collect()
     }
 
+    /// Returns the last backups of a node, also of one that no longer reports.
+    #[must_use]
+    pub fn backups_of(&self, node: &NodeId) -> Option<&BackupFacts> {
+        Some(&self.backups.get(node)?.1)
+    }
+
     /// Returns the facts of a node. None if it has not reported recently.
     #[must_use]
     pub fn facts_of(&self, node: &NodeId, now: Timestamp) -> Option<&MachineFacts> {
@@ -106,6 +115,9 @@ impl PublishedMonitor {
         self.nodes.retain(|_, received| received.is_recent(now));
         for (node, received) in other.nodes {
             self.nodes.entry(node).or_insert(received);
+        }
+        for (node, received) in other.backups {
+            self.backups.entry(node).or_insert(received);
         }
         for (node, received) in other.contents {
             self.contents.entry(node).or_insert(received);
@@ -163,6 +175,12 @@ impl Monitor {
                         .contents
                         .insert(sender.node.clone(), (now, contents));
                 }
+                if let Some(backups) = facts.backups.take() {
+                    self.received
+                        .lock()
+                        .backups
+                        .insert(sender.node.clone(), (now, backups));
+                }
                 let received = ReceivedFacts {
                     at: now,
                     facts,
@@ -178,6 +196,7 @@ impl Monitor {
                 NodeAnswer::Facts {
                     prune_images_above: settings.prune_images_above.get(&group).copied(),
                     probes: self.probes_of(&sender.node, now),
+                    has_repository: settings.has_repository,
                 }
             }
             NodeRequest::Traffic { group, report } => {
@@ -192,7 +211,9 @@ impl Monitor {
                 notifier.sent.merge(theirs.sent, now);
                 NodeAnswer::Notifier(notifier.clone())
             }
-            NodeRequest::Notifier(_) => NodeAnswer::Refused,
+            NodeRequest::Notifier(_) | NodeRequest::Backups | NodeRequest::Stop { .. } => {
+                NodeAnswer::Refused
+            }
         }
     }
 
@@ -268,6 +289,9 @@ impl Monitor {
         received.nodes.retain(|_, node| node.is_recent(now));
         received
             .contents
+            .retain(|_, (at, _)| now - *at < CONTENTS_LIFETIME);
+        received
+            .backups
             .retain(|_, (at, _)| now - *at < CONTENTS_LIFETIME);
         received.notify_failure = notify_failure;
         received.clone()

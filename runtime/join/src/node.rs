@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kit_model::{
-    CaDigest, MachineFacts, NodeId, NotifierState, ProbeTargets, SwarmPin, TrafficOrder,
-    TrafficReport,
+    BackupOrder, CaDigest, MachineFacts, NodeId, NotifierState, ProbeTargets, StopStep, SwarmPin,
+    TrafficOrder, TrafficReport,
 };
 use kit_system::tls;
 use rustls::RootCertStore;
@@ -45,6 +45,10 @@ pub enum NodeRequest {
     },
     /// State of notifications on another manager.
     Notifier(NotifierState),
+    /// Asks the leader for the settings of its backups.
+    Backups,
+    /// Asks the leader to keep the tasks of a service off its data, or to start them again.
+    Stop { service: String, step: StopStep },
 }
 
 /// Answer of a manager to a [`NodeRequest`].
@@ -58,6 +62,17 @@ pub enum NodeAnswer {
         /// Nodes to probe. None from earlier versions, and until the Swarm's ports are known.
         #[serde(default)]
         probes: Option<ProbeTargets>,
+        /// True if the revision has a repository for backups.
+        #[serde(default)]
+        has_repository: bool,
+    },
+    Backups(Box<BackupOrder>),
+    /// The step of a stop is committed.
+    Done,
+    /// The leader refuses a request about data. A later one may succeed if `is_temporary`.
+    Failed {
+        why: String,
+        is_temporary: bool,
     },
     Traffic(TrafficOrder),
     /// State of notifications on this manager.

@@ -16,8 +16,9 @@ use kit_operator::findings::{
     DISK_FULL, FLOATING_IP, NO_NODE, NOT_IN_DNS, NOT_SERVING, PORT_CLOSED, about_address,
     unheard_warning,
 };
-use kit_operator::{ConditionReport, MemberReport, MemberState, MtuCheck, Report};
+use kit_operator::{BackupReport, ConditionReport, MemberReport, MemberState, MtuCheck, Report};
 use kit_planner::Next;
+use kit_system::codes::NO_GOOD_BACKUP;
 use serde::Serialize;
 
 // Kinds of alerts. A condition that requires action has its code as its kind.
@@ -26,6 +27,7 @@ const REPAIR: &str = "repair";
 const DISK_FILLING: &str = "disk-filling";
 const HOST_BUSY: &str = "host-busy";
 const NO_STANDBY: &str = "no-standby";
+const NO_BACKUP: &str = "no-backup";
 const MTU: &str = "mtu";
 const NO_FACTS: &str = "no-facts";
 const NO_LEADER: &str = "no-leader";
@@ -42,6 +44,9 @@ const BUSY_DELAY: Duration = Duration::from_hours(1);
 /// The same for a change that waits for another node to take a floating IP. A new node installs
 /// keepalived in less.
 const STANDBY_DELAY: Duration = Duration::from_mins(10);
+
+/// The same for data whose first backup neither runs nor has failed.
+const FIRST_BACKUP_DELAY: Duration = Duration::from_hours(1);
 
 /// The same for a missing leader. An election takes up to half a minute.
 const LEADER_DELAY: Duration = Duration::from_secs(45);
@@ -108,6 +113,7 @@ impl AlertChange {
                 NO_LEADER => LEADER_DELAY,
                 NO_CONTROLLER | NOT_OBSERVED => OBSERVATION_DELAY,
                 HOST_BUSY => BUSY_DELAY,
+                NO_BACKUP => FIRST_BACKUP_DELAY,
                 NO_STANDBY => STANDBY_DELAY,
                 _ => FAILURE_DELAY,
             },
@@ -296,7 +302,30 @@ fn alerts_of_report(report: &Report) -> Vec<AlertChange> {
             add(DISK_FILLING, warning);
         }
     }
+    for (address, backup) in without_backup(report) {
+        if backup.problem.is_none() && backup.progress.is_none() {
+            let name = backup.service.as_deref().unwrap_or("The Swarm");
+            let problem = format!("{name} on {} has no known backup", backup.member);
+            let advice = "Run: kitc backup --data".to_owned();
+            alerts.push(AlertChange::start(
+                NO_BACKUP,
+                address.as_ref(),
+                Finding { problem, advice },
+            ));
+        }
+    }
     alerts
+}
+
+/// Returns what should have a good backup and has none, with the subject of its alert.
+fn without_backup(report: &Report) -> impl Iterator<Item = (Option<Address>, &BackupReport)> {
+    // Only a cluster with a repository reports the Swarm.
+    let is_scheduled = report.backups.iter().any(|it| it.service.is_none());
+    let lacking = report
+        .backups
+        .iter()
+        .filter(move |it| is_scheduled && it.last_good.is_none());
+    lacking.map(|it| (it.service.as_deref().map(SwarmService::address_of), it))
 }
 
 fn standby_wait(member: &MemberReport) -> Option<&ConditionReport> {
@@ -344,6 +373,11 @@ fn is_over(key: &str, report: &Report, knows_conditions: bool) -> bool {
             })
         }),
         NOT_SERVING => is_ready && knows_conditions && report.services.is_some() && has_all_facts(),
+        NO_GOOD_BACKUP | NO_BACKUP => {
+            let mut lacking = without_backup(report).map(|(address, _)| address);
+            report.services.is_some()
+                && !lacking.any(|it| it.as_ref().map_or("", Address::as_str) == subject)
+        }
         NOT_IN_DNS => report.services.is_some() && has_all_facts(),
         FLOATING_IP => is_ready && has_all_facts(),
         MTU => report.mtu == MtuCheck::Fits,

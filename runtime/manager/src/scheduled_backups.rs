@@ -1,8 +1,9 @@
-//! Scheduled backups. The Swarm leader takes them, and the Swarm records the last upload, so a new
+//! Backups for `upload`. The Swarm leader takes them, and the Swarm records the last upload, so a new
 //! leader keeps the interval.
 
 use std::time::Duration;
 
+use kit_graph::Script;
 use kit_model::{BackupSchedule, Level, RevisionId, Spec, StateStore as _, Versioned};
 use kit_operator::{BACKUP_FAILURE, TRANSFER_TIMEOUT, backup_file_name};
 use kit_planner::RESTORE_PAUSE;
@@ -35,11 +36,14 @@ impl ThisManager {
             let (Some(schedule), None) = (&spec.backup, &retry) else {
                 continue;
             };
+            let Some(upload) = &schedule.upload else {
+                continue;
+            };
             if !self.is_backup_due(&spec, schedule).await {
                 continue;
             }
             // The status only lacks a warning if its file cannot be written.
-            match self.upload_backup(&spec, schedule).await {
+            match self.upload_backup(&spec, schedule, upload).await {
                 Ok(name) => {
                     let _ = atomic_file::remove(&failure);
                     self.emit(Level::Info, "backup", format!("uploaded the backup {name}"));
@@ -71,7 +75,12 @@ impl ThisManager {
     }
 
     /// Takes a backup, and runs the script `upload`. Returns the name of its file.
-    async fn upload_backup(&self, spec: &Spec, schedule: &BackupSchedule) -> Result<String> {
+    async fn upload_backup(
+        &self,
+        spec: &Spec,
+        schedule: &BackupSchedule,
+        upload: &Script,
+    ) -> Result<String> {
         let (engine, code) = (&self.engine, codes::BACKUP_FAILED);
         let backup = self.operator.take_backup(&schedule.recipients).await?;
         let name = backup_file_name(&spec.cluster, backup.origin.taken_at);
@@ -79,7 +88,7 @@ impl ThisManager {
         let path = directory.path().join(&name);
         tokio::fs::write(&path, backup.bytes).await.at_path(&path)?;
         let secrets = engine
-            .secrets_by_name(&spec.fingerprints, schedule.upload.secrets())
+            .secrets_by_name(&spec.fingerprints, upload.secrets())
             .await;
         let secrets = secrets.with_code(code)?;
         let variables = [
@@ -88,15 +97,9 @@ impl ThisManager {
             // Upload tools read their settings there, and systemd does not set it.
             ("HOME", "/root".to_owned()),
         ];
-        run_script_with_secrets(
-            &schedule.upload,
-            "`upload`",
-            &variables,
-            &secrets,
-            TRANSFER_TIMEOUT,
-        )
-        .await
-        .with_code(code)?;
+        run_script_with_secrets(upload, "`upload`", &variables, &secrets, TRANSFER_TIMEOUT)
+            .await
+            .with_code(code)?;
         let recorded = engine.record_upload(backup.origin.taken_at).await;
         recorded.context(
             code,

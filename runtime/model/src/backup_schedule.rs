@@ -1,11 +1,12 @@
-//! Scheduled backups of the Swarm: the field `backup` of the managers.
+//! Scheduled backups: the field `backup` of the managers.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kit_graph::{Script, Value};
 
-use crate::Timestamp;
-use crate::fields::{Parsed, duration, from_text, list, record, required, script};
+use crate::fields::{Parsed, duration, from_text, list, optional, record, required, script};
+use crate::{RepositorySettings, Timestamp};
 
 /// Settings of scheduled backups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,8 +15,10 @@ pub struct BackupSchedule {
     pub every: Duration,
     /// Public keys of age.
     pub recipients: Vec<String>,
-    /// Script that stores a backup outside of the cluster.
-    pub upload: Script,
+    /// Script that stores a backup of the Swarm outside of the cluster.
+    pub upload: Option<Script>,
+    /// Storage for the Swarm and the data of services.
+    pub repository: Option<RepositorySettings>,
 }
 
 impl BackupSchedule {
@@ -27,8 +30,20 @@ impl BackupSchedule {
             recipients: required(fields, "recipients", |keys| {
                 list(keys)?.iter().map(from_text).collect()
             })?,
-            upload: required(fields, "upload", script)?,
+            upload: optional(fields, "upload", script)?,
+            repository: RepositorySettings::from_fields(fields)?,
         })
+    }
+
+    /// Returns the names of its secrets.
+    #[must_use]
+    pub fn secrets(&self) -> BTreeSet<&str> {
+        let of_repository = self.repository.iter().flat_map(RepositorySettings::secrets);
+        self.upload
+            .iter()
+            .flat_map(Script::secrets)
+            .chain(of_repository)
+            .collect()
     }
 
     /// True if the next backup is due. `last` is the time of the last uploaded one. A time far in
@@ -49,10 +64,8 @@ mod tests {
         let schedule = BackupSchedule {
             every: Duration::from_mins(60),
             recipients: Vec::new(),
-            upload: Script {
-                text: String::new(),
-                variables: kit_graph::Properties::new(),
-            },
+            upload: None,
+            repository: None,
         };
         let is_due = |last| schedule.is_due(Some(minutes(last)), minutes(100));
         assert!(schedule.is_due(None, minutes(100)));

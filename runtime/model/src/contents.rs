@@ -90,18 +90,18 @@ impl NodeContents {
             .for_each(clean_data);
         self.containers
             .sort_by_key(|container| container.data.is_empty());
-        limit_size(&mut self.containers);
-        limit_size(&mut self.volumes);
-        limit_size(&mut self.shared_paths);
+        limit_size(&mut self.containers, MAX_LIST_BYTES);
+        limit_size(&mut self.volumes, MAX_LIST_BYTES);
+        limit_size(&mut self.shared_paths, MAX_LIST_BYTES);
         self
     }
 }
 
-fn limit_size<T: Serialize>(items: &mut Vec<T>) {
+pub(crate) fn limit_size<T: Serialize>(items: &mut Vec<T>, max_bytes: usize) {
     let mut bytes = 0;
     items.retain(|item| {
         bytes += serde_json::to_vec(item).map_or(0, |json| json.len() + 1);
-        bytes <= MAX_LIST_BYTES
+        bytes <= max_bytes
     });
 }
 

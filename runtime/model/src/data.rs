@@ -34,7 +34,7 @@ const FILE_SYSTEMS_WITHOUT_DISK: &str = "9p beegfs ceph ceph-fuse cifs davfs efs
     glusterfs juicefs lustre mfs nfs nfs4 ocfs2 ramfs rclone s3fs seaweedfs smb3 sshfs tmpfs virtiofs";
 
 /// Mount of a service or container, as Docker's API describes it.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {
     pub kind: MountKind,
     /// Name of the volume, or path on the node. Empty for an anonymous volume of a service.
@@ -46,7 +46,8 @@ pub struct Mount {
     pub options: BTreeMap<String, String>,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum MountKind {
     #[default]
     Volume,

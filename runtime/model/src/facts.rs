@@ -53,6 +53,9 @@ pub struct MachineFacts {
     /// Its containers and volumes. None until Docker has answered, and from earlier versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contents: Option<NodeContents>,
+    /// Backups of its services. None from earlier versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backups: Option<crate::BackupFacts>,
 }
 
 /// Usage of one file system.
@@ -124,6 +127,7 @@ impl MachineFacts {
         self.authorized_keys
             .take_if(|hash| hash.as_str().len() > MAX_TEXT_CHARS);
         self.mesh = self.mesh.sanitized();
+        self.backups = self.backups.map(crate::BackupFacts::sanitized);
         self.contents = self.contents.map(NodeContents::sanitized);
         self
     }

@@ -22,6 +22,7 @@ mod codes;
 mod constraint;
 mod contents;
 mod data;
+mod data_backup;
 mod difference;
 mod disks;
 mod docker_api;
@@ -41,6 +42,7 @@ mod operation;
 mod plain_text;
 mod plan;
 mod policy;
+mod repository;
 mod resources;
 mod service_guard;
 mod slots;
@@ -78,6 +80,10 @@ pub use codes::condition_pages;
 pub use constraint::{Constraint, ENGINE_LABELS, NODE_LABELS, NodeAttributes};
 pub use contents::{Container, NodeContents};
 pub use data::{DATA_LABEL, DATA_LABEL_VALUES, LocalData, Mount, MountKind, is_on_local_disk};
+pub use data_backup::{
+    BACKUP_LABEL, BackupFacts, BackupOrder, BackupSummary, Consistency, DataFacts, DataMount,
+    DataService, STOP_LEASE, ServiceStop, StopStep, SwarmOrder, TaskFile, short_size,
+};
 pub use difference::{Difference, Setting};
 pub use disks::{DataOwners, DiskRecord, JoinDrained};
 pub use docker_api::DockerApiVersion;
@@ -112,6 +118,7 @@ pub use operation::{Batch, Operation, OperationKind, Phase};
 pub use plain_text::plain_text;
 pub use plan::{BlockedCondition, Condition, Plan, Step, short_duration};
 pub use policy::Policy;
+pub use repository::{Repository, RepositoryError, RepositorySettings};
 pub use resources::Resources;
 pub use service_guard::{Consent, DataLoss, LossKind, ServiceGuard, ServiceHarm, ServiceShortage};
 pub use slots::SkippedSlots;

@@ -33,6 +33,8 @@ pub struct Monitoring {
     pub readiness: BTreeMap<String, Option<crate::Readiness>>,
     /// Public SSH keys of operators, one line each.
     pub authorized_keys: Vec<String>,
+    /// True if members ask for the settings of their backups.
+    pub has_repository: bool,
 }
 
 impl Monitoring {

@@ -565,6 +565,12 @@ impl Spec {
             .unwrap_or_default()
     }
 
+    /// Returns the storage for backups of the services' data.
+    #[must_use]
+    pub fn repository(&self) -> Option<&crate::RepositorySettings> {
+        self.backup.as_ref()?.repository.as_ref()
+    }
+
     /// Returns the machine configuration of each group and each member.
     pub fn machines(&self) -> impl Iterator<Item = &Instance> {
         let of_groups = self.groups.values().map(|group| &*group.machine);
@@ -584,11 +590,7 @@ impl Spec {
                     .flat_map(|script| script.secrets()),
             )
             .chain(credentials_of(&self.provider))
-            .chain(
-                self.backup
-                    .iter()
-                    .flat_map(|backup| backup.upload.secrets()),
-            )
+            .chain(self.backup.iter().flat_map(crate::BackupSchedule::secrets))
             .collect()
     }
 

@@ -75,6 +75,11 @@ pub struct SwarmService {
     pub reported_data: BTreeMap<NodeId, Vec<LocalData>>,
     /// Value of [`crate::DATA_LABEL`], as its owner wrote it.
     pub data_label: Option<String>,
+    /// True if its [`crate::BACKUP_LABEL`] is `none`.
+    #[serde(default)]
+    pub skips_backup: bool,
+    /// Set while Kit has stopped it for a backup or a restore.
+    pub stop: Option<crate::ServiceStop>,
     /// Nodes on which a task of it has started, as far as Docker remembers, or that have its volume.
     pub used_nodes: BTreeSet<NodeId>,
     /// True if it has had a node, also one that no longer exists.

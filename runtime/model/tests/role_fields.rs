@@ -1,7 +1,7 @@
 //! An older controller ignores a field that it does not know, without an error. Only a higher
 //! `STATE_FORMAT` makes a commit wait until all managers know the field.
 
-/// Fields of the roles and of their records, as of `STATE_FORMAT` 17.
+/// Fields of the roles and of their records, as of `STATE_FORMAT` 19.
 const KNOWN_FIELDS: &str = "
     plain.Node: labels grace start_timeout
     stateful.Member: data run health join promote remove grace start_timeout
@@ -10,7 +10,7 @@ const KNOWN_FIELDS: &str = "
     swarm.Node: labels availability data_path_ip
     swarm.Maintenance: days start length time_zone updates
     swarm.Readiness: port ip delay
-    swarm.Backup: recipients upload every
+    swarm.Backup: repository key env secret_env ssh_key host_key keep recipients upload every
     swarm.PublicKey:
     swarm._Member: labels grace start_timeout health readiness floating_ip nodes maintenance
         prune_images_above docker_version

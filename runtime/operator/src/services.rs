@@ -3,6 +3,7 @@
 pub(crate) mod data_risks;
 mod drain;
 mod held;
+pub(crate) mod layout;
 mod tasks;
 
 use itertools::Itertools as _;

@@ -1,6 +1,7 @@
 //! State of a cluster, collected for `kitc status`, the web page and the metrics.
 
 pub(crate) mod autoscale;
+pub(crate) mod backups;
 pub(crate) mod conditions;
 pub(crate) mod controllers;
 pub(crate) mod facts;
@@ -111,6 +112,9 @@ pub struct Report {
     /// Data that the failure of a machine would delete or leave behind.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub data_at_risk: Vec<DataRisk>,
+    /// The data of services and the Swarm, each with its last good backup.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<backups::BackupReport>,
     /// Declared resources.
     pub resources: Vec<ResourceReport>,
     /// Groups with a range as their count.
@@ -173,6 +177,9 @@ impl Report {
         .for_each(move_address);
         for resource in &mut self.resources {
             move_address(&mut resource.address);
+        }
+        for backup in &mut self.backups {
+            move_address(&mut backup.member);
         }
         for controller in &mut self.controllers {
             move_address(&mut controller.member);
@@ -240,7 +247,9 @@ impl Operator {
         let spec = last_spec.as_deref().or(spec);
         let mut report = self.report_of(&view, spec);
         if let Some(leader) = &report.leader
-            && view.committed().is_some_and(|spec| spec.backup.is_some())
+            && view
+                .committed()
+                .is_some_and(|spec| spec.backup.iter().any(|it| it.upload.is_some()))
             && let Some(failure) = self.backup_failure(leader).await
         {
             report
@@ -265,7 +274,7 @@ impl Operator {
         if let Ok(swarm) = &mut view.swarm {
             swarm.add_contents(monitor.contents());
         }
-        report.notify_failure = monitor.notify_failure;
+        report.notify_failure.clone_from(&monitor.notify_failure);
         report.warnings = spec.map(|spec| view.warnings(spec)).unwrap_or_default();
         report
             .warnings
@@ -277,6 +286,9 @@ impl Operator {
         report.conditions.extend(view.lost_disks());
         report.conditions.extend(view.services_without_node());
         report.check_facts();
+        if !self.is_simulated() {
+            report.check_backups(&view, &monitor);
+        }
         // Simulated machines run no keepalived.
         if let Some(spec) = view.committed()
             && self.route() != crate::Route::Simulated

@@ -17,6 +17,7 @@
 mod backup;
 mod contents;
 mod control;
+mod data_services;
 mod discovery;
 mod engine;
 mod engine_facts;
@@ -33,10 +34,12 @@ mod raft_data;
 mod raft_log;
 mod running_tasks;
 mod service_change;
+mod service_stop;
 mod store;
 mod workload;
 
 pub use backup::{Backup, BackupError, BackupOrigin};
+pub use data_services::ServiceDefinition;
 pub use discovery::Discovery;
 pub use engine::{
     DEFAULT_SOCKET, Engine, EngineError, SocketError, docker_client, engine_socket,

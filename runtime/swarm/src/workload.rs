@@ -10,13 +10,14 @@ use bollard::query_parameters::{ListServicesOptions, ListTasksOptions};
 use itertools::Itertools as _;
 use jiff::{SignedDuration, Timestamp};
 use kit_model::{
-    BUDGET_LABEL, Constraint, DATA_LABEL, DrainHazard, ENGINE_LABELS, LocalData, Mount, MountKind,
-    NodeAttributes, NodeId, ORDER_LABEL, PublishedPort, Resources, SCALE_DOWN_LABEL, ServiceMode,
-    SwarmService, Task, TaskState,
+    BACKUP_LABEL, BUDGET_LABEL, Constraint, DATA_LABEL, DrainHazard, ENGINE_LABELS, LocalData,
+    Mount, MountKind, NodeAttributes, NodeId, ORDER_LABEL, PublishedPort, Resources,
+    SCALE_DOWN_LABEL, ServiceMode, SwarmService, Task, TaskState,
 };
 
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
 use crate::service_change::{PIN_LABEL, PinRecord, RESTORE_LABEL, excluded_nodes, exclusion};
+use crate::service_stop::{STOP_LABEL, parse_stop, stop_constraint};
 
 /// Maximum length of a task's error. A node chooses the text.
 const MAX_ERROR_CHARS: usize = 200;
@@ -97,6 +98,12 @@ fn service_of(
     let mut labels = spec.labels.unwrap_or_default();
     let leaving = labels.get(RESTORE_LABEL).map(|label| excluded_nodes(label));
     let mut own = placement.constraints.unwrap_or_default();
+    let stop = labels.get(STOP_LABEL).and_then(|label| parse_stop(label));
+    // A person may have ended the stop, and left its label.
+    let stop = stop.filter(|stop| match stop.replicas {
+        Some(_) => mode == ServiceMode::Replicated(0),
+        None => own.contains(&stop_constraint(&stop.node)),
+    });
     own.retain(|text| {
         !leaving
             .iter()
@@ -129,13 +136,18 @@ fn service_of(
         .map(|id| NodeId::from(id.as_str()));
     let update = service.update_status.and_then(|status| status.state);
     let container = template.container_spec.unwrap_or_default();
-    let data_label = labels
-        .remove(DATA_LABEL)
-        .or_else(|| container.labels?.remove(DATA_LABEL));
+    let mut container_labels = container.labels.unwrap_or_default();
+    let [data_label, backup_label] = [DATA_LABEL, BACKUP_LABEL].map(|name| {
+        labels
+            .remove(name)
+            .or_else(|| container_labels.remove(name))
+    });
     let mounts = Vec::from_iter(container.mounts.into_iter().flatten().map(mount_of));
     let started = tasks.iter().filter(|task| has_started(task));
     let used_nodes: BTreeSet<NodeId> = started
         .filter_map(|task| task.node_id.clone().map(NodeId::new))
+        // Docker deletes the tasks of a service with zero replicas.
+        .chain(stop.iter().map(|stop| stop.node.clone()))
         .collect();
     let own_max = pin
         .as_ref()
@@ -189,6 +201,8 @@ fn service_of(
         data: LocalData::from_mounts(&mounts, data_label.as_deref()),
         reported_data: Default::default(),
         data_label,
+        skips_backup: backup_label.as_deref() == Some("none"),
+        stop,
         // Docker forgets the tasks of a removed node.
         was_placed: !used_nodes.is_empty()
             || tasks.iter().any(|task| is_later(task, &service.updated_at)),
@@ -246,7 +260,7 @@ fn port_of(port: models::EndpointPortConfig) -> Option<PublishedPort> {
     })
 }
 
-fn mount_of(mount: models::Mount) -> Mount {
+pub(crate) fn mount_of(mount: models::Mount) -> Mount {
     let driver = mount
         .volume_options
         .and_then(|options| options.driver_config)

@@ -64,6 +64,8 @@ codes! {
     TICKET_REFUSED = "KIT8047", "join ticket refused";
     SETUP_FAILED = "KIT8048", "setup script failed";
     DATA_NOT_ON_VOLUME = "KIT8049", "Docker's data is not on the member's volume";
+    NO_GOOD_BACKUP = "KIT8052", "data has no recent good backup";
+    DATA_NOT_RESTORED = "KIT8053", "the data was not restored";
     BACKUP_FAILED = "KIT8055", "the backup was not taken";
     BAD_BACKUP = "KIT8056", "the backup cannot be used";
     RESTORE_REFUSED = "KIT8057", "the restore would discard something newer";

@@ -19,6 +19,22 @@ pub fn is_mounted(path: &Path) -> io::Result<bool> {
     ))
 }
 
+/// Returns a mount point inside of `directory`, which has no symbolic links.
+///
+/// # Errors
+/// When the kernel's mount table cannot be read.
+pub fn first_inside(directory: &Path) -> io::Result<Option<String>> {
+    let table = fs::read_to_string(TABLE)?;
+    let mut points = table
+        .lines()
+        .filter_map(|line| Some(line.split(' ').nth(4)?.replace("\\040", " ")));
+    Ok(points.find(|point| {
+        Path::new(point)
+            .parent()
+            .is_some_and(|it| it.starts_with(directory))
+    }))
+}
+
 /// Returns the mount points of network file systems. Empty if the table cannot be read.
 #[must_use]
 pub fn shared_paths() -> Vec<String> {

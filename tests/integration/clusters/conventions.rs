@@ -24,7 +24,7 @@ const FAILING: [&str; 31] = [
     "rollback ./absent.kit",
     "pause ./absent.kit",
     "resume ./absent.kit",
-    "backup ./absent.kit --verify absent.age --identity absent.key",
+    "backup ./absent.kit --list",
     "restore ./absent.kit absent.age --identity absent.key",
     "recover ./absent.kit",
     "upgrade ./absent.kit",

@@ -18,7 +18,7 @@ pub(crate) mod maintenance;
 pub(crate) mod new_cluster;
 mod restore;
 mod secrets;
-mod setup;
+pub(crate) mod setup;
 pub(crate) mod state_volume;
 mod steps;
 

@@ -125,7 +125,7 @@ impl Machine<'_> {
 }
 
 /// Returns the variables for scripts that install packages.
-pub(super) fn environment() -> Vec<(String, String)> {
+pub(crate) fn environment() -> Vec<(String, String)> {
     let settings = fs::read_to_string("/etc/environment").unwrap_or_default();
     let own = [
         // Debian's packages must not prompt, because the script has no terminal.

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::collector::Collector;
+use super::data_jobs;
 use super::operator_keys::OperatorKeys;
 use crate::boot::{BootPaths, Steps, document_of};
 use crate::error::BootError;
@@ -55,9 +56,11 @@ pub async fn report_facts(paths: BootPaths, events: Arc<dyn EventSink>) -> Resul
     let keepalived = paths.keepalived();
     let (order_ip, wanted_ip) = watch::channel(None);
     let (report_ip, ip_state) = watch::channel(None);
+    let (order_backups, has_repository) = watch::channel(false);
     let warn = |why| steps().warn("floating-ip", why);
     tokio::select! {
-        () = send_facts(&paths, &document, steps(), &known_managers, &keys, ip_state) => {}
+        () = send_facts(&paths, &document, steps(), &known_managers, &keys, ip_state, &order_backups) => {}
+        () = data_jobs::follow_schedule(&paths, steps(), has_repository) => {}
         () = follow_traffic(&paths, steps(), &managers, &keys, &keepalived, &order_ip) => {}
         () = keepalived.follow(wanted_ip, &report_ip, warn) => {}
     }
@@ -120,6 +123,7 @@ async fn send_facts(
     known_managers: &watch::Sender<Vec<IpAddr>>,
     keys: &OperatorKeys,
     mut floating_ip: watch::Receiver<Option<floating_ip::State>>,
+    order_backups: &watch::Sender<bool>,
 ) {
     let engine = Engine::at(&paths.socket);
     let mut collector = Collector::start(paths, document, &engine, &steps);
@@ -139,7 +143,13 @@ async fn send_facts(
             .map(floating_ip::State::facts);
         let used = facts.disks.iter().map(DiskFacts::percent).max();
         let (group, sent_at) = (document.address.group(), Instant::now());
-        let Answers { limits, probes } = send(paths, &managers, group, &facts).await;
+        let Answers {
+            limits,
+            probes,
+            has_repository,
+        } = send(paths, &managers, group, &facts).await;
+        // Only a member has a repository.
+        order_backups.send_replace(has_repository && document.address.slot().is_none());
         // A new finding does not wait for the next report.
         let network = Some(collector.probe(&probes, sent_at).await);
         if std::mem::replace(&mut facts.network, network) != facts.network {
@@ -197,6 +207,7 @@ struct Answers {
     /// `prune_images_above` of each.
     limits: Vec<Option<u32>>,
     probes: Vec<(IpAddr, ProbeTargets)>,
+    has_repository: bool,
 }
 
 /// Sends a report to all managers at once.
@@ -215,8 +226,10 @@ async fn send(
         if let NodeAnswer::Facts {
             prune_images_above,
             probes,
+            has_repository,
         } = answer
         {
+            answers.has_repository |= has_repository;
             answers.limits.push(prune_images_above);
             answers.probes.extend(probes.map(|probes| (ip, probes)));
         }

@@ -4,6 +4,7 @@
 //! never written to a file.
 
 mod boot_reports;
+mod data_requests;
 mod error;
 mod listed_nodes;
 mod peer_events;
@@ -18,6 +19,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 pub(crate) use boot_reports::BootReports;
+use data_requests::DataRequests;
 use kit_graph::SecretText;
 use kit_join::{
     Answer, JoinHandler, NodeAnswer, NodeIdentity, NodeRequest, PORT, Rejected, Request,
@@ -121,6 +123,8 @@ pub struct JoinService {
     listed_senders: Mutex<BTreeMap<Address, (Generation, IpAddr)>>,
     listing: PacedListing,
     nodes: ListedNodes,
+    /// `None` without a real Swarm.
+    data: Option<DataRequests>,
 }
 
 impl JoinService {
@@ -141,6 +145,7 @@ impl JoinService {
         Ok(Self {
             document: machine.read_boot_document()?,
             context,
+            data: Some(DataRequests::new(Arc::clone(&manager))),
             tokens: manager,
             policy: Policy::default(),
             log: EventLog::in_directory(directory),
@@ -219,6 +224,7 @@ impl JoinService {
                 Arc::new(JoinQueue { requests, service })
             ),
             self.copy_events(own),
+            self.end_abandoned_stops(),
             self.nodes.follow(&*self.context.swarm),
             self.monitor.publish(MONITOR_FILE.as_ref())
         );
@@ -309,6 +315,9 @@ impl JoinHandler for JoinQueue {
         };
         if is_listed == Some(false) {
             return NodeAnswer::Refused;
+        }
+        if let NodeRequest::Backups | NodeRequest::Stop { .. } = request {
+            return service.answer_about_data(request, &sender.node, from).await;
         }
         let mut answer =
             service

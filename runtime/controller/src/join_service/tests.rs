@@ -408,6 +408,7 @@ impl TestService {
             document,
             context,
             tokens: Arc::clone(&world) as _,
+            data: None,
             policy: Policy::default(),
             log: EventLog::in_directory(directory.path()),
             events: Arc::clone(&world) as _,

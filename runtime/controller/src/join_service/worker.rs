@@ -575,7 +575,7 @@ impl JoinService {
         }
     }
 
-    async fn existing_state(&self) -> Result<Versioned<ClusterState>, JoinServiceError> {
+    pub(super) async fn existing_state(&self) -> Result<Versioned<ClusterState>, JoinServiceError> {
         self.context
             .store
             .cluster_state()
@@ -625,7 +625,10 @@ impl JoinService {
         Ok((inventory, nodes))
     }
 
-    async fn spec_of(&self, revision: &RevisionId) -> Result<Arc<Spec>, JoinServiceError> {
+    pub(super) async fn spec_of(
+        &self,
+        revision: &RevisionId,
+    ) -> Result<Arc<Spec>, JoinServiceError> {
         if let Some(spec) = self
             .specs
             .lock()

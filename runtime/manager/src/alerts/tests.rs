@@ -362,3 +362,33 @@ fn text_of_a_machine_mentions_nobody() {
         ["workers.w1 is NotReady: (at)marker"]
     );
 }
+
+#[test]
+fn data_without_a_backup_is_an_alert_only_with_a_repository() {
+    let backup = |service: Option<&str>| BackupReport {
+        service: service.map(str::to_owned),
+        member: "db.d1".into(),
+        known: false,
+        last_good: None,
+        checked_at: None,
+        problem: None,
+        progress: None,
+    };
+    let mut report = Report {
+        services: Some(Default::default()),
+        backups: vec![backup(Some("db"))],
+        ..Report::default()
+    };
+    let starts = |report: &Report| {
+        alerts_of_report(report)
+            .iter()
+            .any(|it| it.key == "no-backup service/db")
+    };
+    assert!(!starts(&report));
+    report.backups.push(backup(None));
+    assert!(starts(&report));
+    assert!(
+        !is_over("KIT8052 service/db", &report, true),
+        "a new leader has no facts yet"
+    );
+}

@@ -171,6 +171,7 @@ impl Spec {
         self.swarm.ingress_mtu = optional(fields, "ingress_mtu", number)?;
         self.swarm.options = crate::SwarmOptions::from_fields(fields)?;
         self.backup = optional(fields, "backup", BackupSchedule::from_field)?;
+        self.monitoring.has_repository = self.repository().is_some();
         self.monitoring.authorized_keys =
             optional(fields, "authorized_keys", lines)?.unwrap_or_default();
         self.monitoring.metrics_ip = optional(fields, "metrics_ip", from_text)?;

@@ -1,7 +1,7 @@
 //! Delivery of secrets: those that setup scripts read, and the provider's credentials.
 
 use kit_graph::Secrets;
-use kit_model::Spec;
+use kit_model::{RepositoryError, Spec};
 use kit_system::{OperatorError, codes};
 
 use crate::{Operator, Result, is_simulated};
@@ -36,6 +36,7 @@ impl Operator {
     /// # Errors
     /// If it does not.
     pub async fn check_credentials(&self, spec: &Spec, secrets: &Secrets) -> Result<()> {
+        check_backup_key(spec, secrets)?;
         for name in kit_model::credentials_of(&spec.provider) {
             let secret = spec.fingerprints.get(name).and_then(|it| secrets.get(it));
             let what = format!("the managers cannot use the secret {name}");
@@ -77,6 +78,23 @@ impl Operator {
             .await?
             .unwrap_or_default();
         check_present(spec, &needed, |fingerprint| !missing.contains(fingerprint))
+    }
+}
+
+/// Checks the key of the backups, if it is among `secrets`.
+fn check_backup_key(spec: &Spec, secrets: &Secrets) -> Result<()> {
+    let named = spec
+        .fingerprints
+        .iter()
+        .filter_map(|(name, it)| Some((name.clone(), secrets.get(it)?.clone())));
+    match spec
+        .repository()
+        .map(|it| it.open(&spec.cluster, None, &named.collect()))
+    {
+        Some(Err(error @ RepositoryError::ShortKey)) => {
+            Err(OperatorError::new(codes::CANNOT_APPLY, error))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -31,6 +31,10 @@ impl ClusterView {
             if !moved.is_empty() {
                 report.message.advice += &format!(". Docker already runs {moved} on other nodes, without that data");
             }
+            if self.last_spec().is_some_and(|spec| spec.repository().is_some()) {
+                let member = volume.owner().unwrap_or_else(|| volume.clone());
+                report.command = Some(format!("kitc restore {member}"));
+            }
             Some(report)
         })
         .collect()

@@ -106,6 +106,7 @@ impl<'a> Collector<'a> {
                 .find_map(|ip| own_address::mtu_toward(*ip)),
             unused_volume_bytes: self.unused_volume_bytes(),
             network: Some(self.prober.facts(data_path_ip)),
+            backups: Some(crate::daemons::data_jobs::directories(self.paths).facts()),
             authorized_keys: None,
             floating_ip: None,
         }

@@ -1,0 +1,154 @@
+//! A new copy of some data, and its exchange with the old one. A restore over existing files would
+//! merge the two: a newer `-wal` file undoes a restored SQLite database.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown};
+use std::path::{Path, PathBuf};
+
+use kit_system::atomic_file::{self, if_exists};
+use kit_system::{PathError, mounts};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
+use crate::{Error, Result};
+
+/// Start of the names of Kit's directories inside of data. Backups leave them out.
+pub(crate) const INSIDE_PREFIX: &str = ".kit-";
+
+/// A private directory on the file system of some data. It never has the old data, and is deleted
+/// when this value is dropped, or by the next attempt.
+pub(crate) struct Staging {
+    data: PathBuf,
+    pub(crate) directory: PathBuf,
+    /// True if the data is a mount point, which cannot be renamed.
+    is_inside: bool,
+}
+
+impl Staging {
+    pub(crate) fn next_to(data: &Path) -> Result<Self> {
+        match mounts::first_inside(data)? {
+            Some(mount) => Err(Error::MountInside(mount)),
+            None => Self::new(data, mounts::is_mounted(data)?),
+        }
+    }
+
+    fn new(data: &Path, is_inside: bool) -> Result<Self> {
+        let directory = own_path(data, is_inside, "restore");
+        atomic_file::remove(&directory)?;
+        atomic_file::create_parent(&directory)
+            .and_then(|()| DirBuilder::new().mode(0o700).create(&directory))
+            .map_err(PathError::at(&directory))?;
+        Ok(Self {
+            data: data.to_owned(),
+            directory,
+            is_inside,
+        })
+    }
+
+    /// Returns the path at which the caller creates the copy, with its owner and mode.
+    pub(crate) fn copy(&self) -> PathBuf {
+        self.directory.join("copy")
+    }
+
+    /// Writes the copy to the disk.
+    pub(crate) async fn sync(&self) -> Result<()> {
+        let directory = File::open(&self.directory)?;
+        crate::blocking(move || {
+            cfg_select! {
+                target_os = "linux" => Ok(rustix::fs::syncfs(directory).map_err(io::Error::from)?),
+                _ => Ok(directory.sync_all()?),
+            }
+        })
+        .await
+    }
+
+    /// Puts the copy into the place of the data. Returns where the old data is, if there was any.
+    pub(crate) fn exchange(&self) -> Result<Option<PathBuf>> {
+        let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ");
+        let kept = own_path(&self.data, self.is_inside, &format!("before-{time}"));
+        let exchange = || {
+            if self.is_inside {
+                self.exchange_entries(&kept)?;
+            } else if if_exists(self.data.symlink_metadata())?.is_none() {
+                fs::rename(self.copy(), &self.data)?;
+            } else {
+                fs::rename(self.copy(), &kept)?;
+                if renameat_with(CWD, &kept, CWD, &self.data, RenameFlags::EXCHANGE).is_err() {
+                    // Not each file system can do that in one step.
+                    fs::rename(&kept, self.copy())?;
+                    fs::rename(&self.data, &kept)?;
+                    fs::rename(self.copy(), &self.data)?;
+                }
+            }
+            File::open(self.directory.join(".."))?.sync_all()
+        };
+        exchange().map_err(PathError::at(&self.data))?;
+        // That removes only an empty directory.
+        let _ = fs::remove_dir(&kept);
+        Ok(kept.exists().then_some(kept))
+    }
+
+    fn exchange_entries(&self, kept: &Path) -> io::Result<()> {
+        DirBuilder::new().mode(0o700).create(kept)?;
+        let top = self.copy().metadata()?;
+        for (from, to) in [(&self.data, kept), (&self.copy(), self.data.as_path())] {
+            for entry in fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()? {
+                if !entry
+                    .file_name()
+                    .to_string_lossy()
+                    .starts_with(INSIDE_PREFIX)
+                {
+                    fs::rename(entry.path(), to.join(entry.file_name()))?;
+                }
+            }
+        }
+        chown(&self.data, Some(top.uid()), Some(top.gid()))?;
+        fs::set_permissions(&self.data, top.permissions())
+    }
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.directory);
+    }
+}
+
+fn own_path(data: &Path, is_inside: bool, name: &str) -> PathBuf {
+    match is_inside {
+        true => data.join(format!("{INSIDE_PREFIX}{name}")),
+        false => data.with_added_extension(format!("kit-{name}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exchange_merges_nothing_and_keeps_the_old_data_and_the_new_mode() {
+        for is_inside in [false, true] {
+            let directory = tempfile::tempdir().unwrap();
+            let data = directory.path().join("data");
+            fs::create_dir(&data).unwrap();
+            fs::write(data.join("db-wal"), "newer").unwrap();
+            let stage = |file| {
+                let staging = Staging::new(&data, is_inside).unwrap();
+                DirBuilder::new()
+                    .mode(0o700)
+                    .create(staging.copy())
+                    .unwrap();
+                fs::write(staging.copy().join(file), "restored").unwrap();
+                staging
+            };
+            std::mem::forget(stage("interrupted"));
+            let kept = stage("db").exchange().unwrap().unwrap();
+            assert_eq!(
+                ["db", "db-wal", "interrupted"].map(|it| data.join(it).exists()),
+                [true, false, false]
+            );
+            assert_eq!(data.metadata().unwrap().mode() & 0o777, 0o700);
+            drop(stage("db"));
+            assert_eq!(fs::read(kept.join("db-wal")).unwrap(), b"newer");
+        }
+    }
+}

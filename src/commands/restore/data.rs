@@ -1,0 +1,373 @@
+//! Restores from the repository.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use itertools::Itertools as _;
+use kit_backup::{Choice, Job, StoredBackup, choose};
+use kit_model::{Address, Repository, Timestamp};
+use kit_operator::{DataLayout, Operator, Progress as _};
+use kit_provider::Revision;
+use kit_swarm::{Backup, ServiceDefinition};
+use kit_system::ResultExt as _;
+use kit_system::codes::{BAD_BACKUP, DATA_NOT_RESTORED, NO_SUCH_MEMBER};
+
+use crate::cluster::data_jobs::{DataJobs, describe, no_repository, no_such_service};
+use crate::cluster::{ClusterArgs, notices};
+use crate::input::Input;
+use crate::output::confirm::confirm;
+use crate::output::printable::printable_line;
+use crate::output::progress::ProgressDisplay;
+use crate::{Console, Failure, interrupt};
+
+/// Time for the next member to join. It grows with `start_timeout`.
+const JOIN_WITHIN: Duration = Duration::from_mins(10);
+const POLL_EVERY: Duration = Duration::from_secs(5);
+
+#[derive(Args)]
+pub(super) struct DataArgs {
+    /// ID of a backup, or the newest until a time in UTC (2026-11-24T19:30) or of an age (2h)
+    /// [default: the newest]
+    #[arg(long, value_name = "ID|TIME|AGE", value_parser = parse_choice)]
+    at: Option<Choice>,
+
+    /// Use the backups of another member, which may be down or removed
+    #[arg(long, value_name = "MEMBER", requires = "target")]
+    from: Option<Address>,
+
+    /// Restore the service on this member [default: each that has or has lost its data]
+    #[arg(long, value_name = "MEMBER", requires = "target")]
+    on: Option<Address>,
+}
+
+/// Names of services, by member.
+type Wanted = BTreeMap<Address, BTreeSet<String>>;
+
+/// The restore of one service on one member.
+struct Step {
+    member: Address,
+    service: ServiceDefinition,
+    /// One for each slot.
+    backups: Vec<StoredBackup>,
+}
+
+fn parse_choice(text: &str) -> Result<Choice, &'static str> {
+    if text.len() >= 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Ok(Choice::Id(text.to_ascii_lowercase()));
+    }
+    let ago = || {
+        jiff::Timestamp::now()
+            .checked_sub(kit_graph::parse_duration(text).ok()?)
+            .ok()
+    };
+    let time: Option<jiff::Timestamp> = text
+        .parse()
+        .or_else(|_| format!("{text}Z").parse())
+        .ok()
+        .or_else(ago);
+    let seconds = time.and_then(|time| u64::try_from(time.as_second()).ok());
+    let seconds = seconds.ok_or(
+        "expected the ID of a backup, a time such as 2026-11-24T19:30, or an age such as 2h",
+    )?;
+    // A list shows whole seconds.
+    Ok(Choice::Until(Timestamp::from_millis(seconds * 1000 + 999)))
+}
+
+impl DataArgs {
+    /// Reads the backup of the Swarm from the repository of a file.
+    pub(super) async fn fetch_swarm(
+        &self,
+        input: &Input,
+        console: &mut Console,
+    ) -> Result<Backup, Failure> {
+        let compiled = input.with_given_secrets(console)?;
+        let spec = Revision::of(&compiled.graph)?.spec;
+        let help = "no Swarm answers, so add the secrets of `backup`, each as --secret NAME=@FILE";
+        let settings = spec
+            .repository()
+            .ok_or_else(|| no_repository(BAD_BACKUP).with_help(help))?;
+        let repository =
+            settings.open(&spec.cluster, None, &compiled.secrets.into_iter().collect());
+        let repository =
+            repository.map_err(|error| Failure::new(BAD_BACKUP, error).with_help(help))?;
+        ProgressDisplay::of(&spec.moves, async |display| {
+            let choice = self.at.as_ref().unwrap_or(&Choice::Latest);
+            let archive =
+                kit_backup::fetch_swarm(&repository, choice, &|text| display.activity(&text)).await;
+            let what = "cannot read the backup of the Swarm";
+            Backup::from_archive(&archive.context(BAD_BACKUP, what)?).context(BAD_BACKUP, what)
+        })
+        .await
+    }
+
+    /// Restores `target`, or all lost data. It takes members as they become ready.
+    pub(super) async fn restore(
+        mut self,
+        target: Option<&str>,
+        operator: &Operator,
+        cluster_args: &ClusterArgs,
+        yes: bool,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
+        // Without a target, an ID is that of the Swarm's backup.
+        self.at
+            .take_if(|at| target.is_none() && matches!(at, Choice::Id(_)));
+        let mut jobs = DataJobs::new(operator, cluster_args, DATA_NOT_RESTORED).await?;
+        let named = target
+            .map(|name| self.resolve(name, &jobs.layout))
+            .transpose()?;
+        let from = match &self.from {
+            Some(member) => Some(
+                jobs.repository_of(Some(member.first(&jobs.layout.spec.moves)))
+                    .await?,
+            ),
+            None => None,
+        };
+        let (mut tried, mut failures) = (BTreeSet::new(), Vec::new());
+        while let Some(wanted) = interrupt::or_fail(next_members(
+            &mut jobs,
+            named.as_ref(),
+            &tried,
+            &mut failures,
+        ))
+        .await?
+        {
+            tried.extend(wanted.keys().cloned());
+            let steps = self
+                .plan(&wanted, &from, &mut jobs, &mut failures, console)
+                .await?;
+            if !steps.is_empty() {
+                console.print("The services lose what was written after these times. One that runs stops for the exchange of its data, and Kit keeps the former data.")?;
+                confirm(console, "Restore?", yes)?;
+            }
+            for step in steps {
+                match step.run(&from, &mut jobs, console).await {
+                    Err(Failure::Coded(error, _)) if error.code == DATA_NOT_RESTORED => {
+                        failures.push(format!("{} on {}", step.service.data.name, error.message));
+                    }
+                    result => result?,
+                }
+            }
+        }
+        if tried.is_empty() && failures.is_empty() {
+            console.print("no member waits for data")?;
+        }
+        jobs.conclude("not all data is restored", failures)
+    }
+
+    /// Returns the data that a name selects. Only that of a member has a dot.
+    fn resolve(&self, name: &str, layout: &DataLayout) -> Result<Wanted, Failure> {
+        let member_of = |given: &Address| {
+            let member = Some(given.first(&layout.spec.moves))
+                .filter(|it| layout.spec.members.contains_key(it));
+            member.ok_or_else(|| {
+                Failure::new(
+                    NO_SUCH_MEMBER,
+                    format!("cluster {} has no member {given}", layout.spec.cluster),
+                )
+                .with_help(
+                    "`kitc status` lists the members; a file of `kitc backup` needs --identity",
+                )
+            })
+        };
+        if name.contains('.') && self.on.is_none() {
+            let member = member_of(&name.into())?;
+            let Some(services) = layout.lost.get(&member) else {
+                return Err(Failure::new(DATA_NOT_RESTORED, format!("{name} waits for no data; nothing was changed"))
+                    .with_help("if its disk is lost, `kitc status` says how it gets a new one; to go back in time, name a service"));
+            };
+            return Ok([(member, services.clone())].into());
+        }
+        let having = |all: &Wanted| {
+            all.iter()
+                .filter(|(_, it)| it.contains(name))
+                .map(|(member, _)| member.clone())
+                .collect_vec()
+        };
+        let members = match (&self.on, having(&layout.lost)) {
+            (Some(member), _) => vec![member_of(member)?],
+            (None, held) if held.is_empty() => having(&layout.homes),
+            (None, held) => held,
+        };
+        if members.is_empty() {
+            return Err(no_such_service(name).with_help(
+                "`kitc status` lists the services with data, and --on chooses another member",
+            ));
+        }
+        Ok(members
+            .into_iter()
+            .map(|member| (member, [name.to_owned()].into()))
+            .collect())
+    }
+
+    /// Chooses and prints the backups.
+    async fn plan(
+        &self,
+        wanted: &Wanted,
+        from: &Option<Repository>,
+        jobs: &mut DataJobs<'_>,
+        failures: &mut Vec<String>,
+        console: &mut Console,
+    ) -> Result<Vec<Step>, Failure> {
+        let mut steps = Vec::new();
+        for (member, services) in wanted {
+            let listed = jobs.run(member, &Job::List { from: from.clone() }).await?;
+            let (shown, now) = (jobs.name_of(member), jobs.operator.now().wall);
+            failures.extend(listed.failures.iter().map(|why| format!("{shown}: {why}")));
+            for name in services.iter().filter(|_| listed.failures.is_empty()) {
+                let Some(service) = jobs.layout.definitions.get(name).cloned() else {
+                    failures.push(format!(
+                        "{shown}: the Swarm has no service {name} with data; deploy it first"
+                    ));
+                    continue;
+                };
+                let chosen = match choose(
+                    &listed.backups,
+                    name,
+                    self.at.as_ref().unwrap_or(&Choice::Latest),
+                ) {
+                    Ok(chosen) => chosen,
+                    Err(error) => {
+                        failures.push(format!("{shown}: {error}"));
+                        continue;
+                    }
+                };
+                for backup in &chosen {
+                    console.print(&printable_line(&format!(
+                        "{} on {shown}: backup {}",
+                        backup.name,
+                        describe(backup, now)
+                    )))?;
+                    let mut earlier = listed
+                        .backups
+                        .iter()
+                        .filter(|it| it.name == backup.name && it.number < backup.number);
+                    if let Some(larger) = earlier.rfind(|it| backup.has_shrunk_from(it)) {
+                        console.warn(&format!(
+                            "an earlier backup of {} has more than twice the data: {}",
+                            backup.name,
+                            describe(larger, now)
+                        ));
+                    }
+                }
+                steps.push(Step {
+                    member: member.clone(),
+                    service,
+                    backups: chosen.into_iter().cloned().collect(),
+                });
+            }
+        }
+        // Of two services that share a volume, the newer backup must stay.
+        steps.sort_by_key(|step| step.backups[0].summary.taken_at);
+        Ok(steps)
+    }
+}
+
+/// Waits for members that are ready for their restore. `None` if none is left, or none comes.
+async fn next_members(
+    jobs: &mut DataJobs<'_>,
+    named: Option<&Wanted>,
+    tried: &BTreeSet<Address>,
+    failures: &mut Vec<String>,
+) -> Option<Wanted> {
+    let (begun, display) = (
+        Instant::now(),
+        ProgressDisplay::new(&jobs.layout.spec.moves),
+    );
+    loop {
+        let DataLayout {
+            lost, absent, spec, ..
+        } = &jobs.layout;
+        let mut ready = named.unwrap_or(lost).clone();
+        ready.retain(|member, _| !tried.contains(member) && !absent.contains(member));
+        if !ready.is_empty() {
+            return Some(ready);
+        }
+        let awaited = absent
+            .difference(tried)
+            .filter(|it| named.is_none_or(|named| named.contains_key(*it)));
+        let awaited =
+            Some(awaited.map(|it| jobs.name_of(it)).join(", ")).filter(|it| !it.is_empty())?;
+        if begun.elapsed() > spec.time_for_starts(JOIN_WITHIN) {
+            failures.push(format!(
+                "{awaited}: no ready node; `kitc status` has the reason"
+            ));
+            return None;
+        }
+        display.waits_for(&format!("a ready node of {awaited}"));
+        tokio::time::sleep(POLL_EVERY).await;
+        // A manager that joins may cause an election.
+        if let Ok(layout) = jobs.operator.data_layout().await {
+            jobs.layout = layout;
+        }
+    }
+}
+
+impl Step {
+    async fn run(
+        &self,
+        from: &Option<Repository>,
+        jobs: &mut DataJobs<'_>,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
+        let (name, shown) = (&self.service.data.name, jobs.name_of(&self.member));
+        for backup in &self.backups {
+            let job = Job::Restore {
+                service: self.service.clone(),
+                backup: backup.clone(),
+                from: from.clone(),
+            };
+            let notes = jobs.require(&self.member, &job).await?.notes;
+            let line = [format!("restored {} on {shown}", backup.name)]
+                .into_iter()
+                .chain(notes)
+                .join("; ");
+            console.print(&printable_line(&line))?;
+        }
+        if jobs
+            .layout
+            .lost
+            .get(&self.member)
+            .is_some_and(|lost| lost.contains(name))
+        {
+            let (changed, left) = jobs
+                .operator
+                .confirm_restored(&self.member, std::slice::from_ref(name))
+                .await?;
+            if left.is_empty() {
+                console.print(&format!(
+                    "{shown} waits for no more data. A task that runs on another node stays there"
+                ))?;
+                notices::warn_if_on_hold(
+                    jobs.operator,
+                    changed.now.value.paused.as_deref(),
+                    console,
+                )
+                .await?;
+            }
+        }
+        console.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_of_a_list_chooses_that_backup() {
+        for text in [
+            "2026-11-24 19:30:00Z",
+            "2026-11-24T19:30",
+            "2026-11-24T20:30+01:00",
+        ] {
+            assert_eq!(
+                parse_choice(text),
+                Ok(Choice::Until(Timestamp::from_millis(1_795_548_600_999)))
+            );
+        }
+        assert!(matches!(parse_choice("2d"), Ok(Choice::Until(_))));
+        assert!(parse_choice("yesterday").is_err());
+    }
+}
