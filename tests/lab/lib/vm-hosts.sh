@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154  # vms.sh and the drill set the variables
-# Sourced after vms.sh by drills whose hosts are virtual machines. Host N has the address $net.N, and the user `admin` with sudo. Its apt has keepalived.
+# Sourced after vms.sh by drills whose hosts are virtual machines. Host N has the address $net.N, and the user `admin` with sudo. Its apt has keepalived and restic.
 images=${KIT_VM_DIR:-/var/tmp/kit-vm}/images
 trap 'exit 1' INT TERM HUP
 
@@ -8,7 +8,7 @@ shell_on() { outside ssh "root@$net.$1" "set -e; $2"; }
 ec2() { "$vm" exec "$LAB_HOME/apis/ec2/moto" python -c "import boto3; ec2 = boto3.client('ec2')"$'\n'"$1"; }
 id_of() { lab | jq -r --arg ip "$net.$1" '.machines[] | select(.ip == $ip) | .id'; }
 
-# Puts the packages that keepalived needs in Debian 13 into the shared directory.
+# Puts the packages that keepalived and restic need in Debian 13 into the shared directory.
 share_packages() {
   local work=$dir/apt apt
   mkdir -p "$work"/{lists,archives}/partial
@@ -18,7 +18,7 @@ share_packages() {
   apt=(apt-get -qq -o "Dir::Etc::SourceList=$work/sources.list" -o Dir::Etc::SourceParts=- -o "Dir::State::Lists=$work/lists"
     -o "Dir::State::status=$work/status" -o "Dir::Cache=$work" -o "Dir::Cache::archives=$work/archives" -o APT::Sandbox::User=root)
   "${apt[@]}" update
-  "${apt[@]}" install --download-only --no-install-recommends keepalived >/dev/null
+  "${apt[@]}" install --download-only --no-install-recommends keepalived restic >/dev/null
   # The lab serves no names with an epoch.
   for package in "$work"/archives/*.deb; do mv "$package" "$dir/share/$(dpkg-deb -f "$package" Package).deb"; done
   (cd "$dir/share" && apt-ftparchive packages . | sed 's|^Filename: \./|Filename: |' >Packages)
