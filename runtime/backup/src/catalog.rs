@@ -88,6 +88,8 @@ pub(crate) struct Snapshot {
     id: String,
     #[serde(default)]
     tags: Vec<String>,
+    /// Its first ID, if a person has given it another one with `restic copy`, `tag` or `repair`.
+    original: Option<String>,
 }
 
 #[derive(Default)]
@@ -100,12 +102,15 @@ pub(crate) struct Catalog {
 
 impl Catalog {
     pub(crate) fn new(snapshots: &[Snapshot]) -> Self {
+        // A changed snapshot may lack files, so it is no good backup. But it may be the only copy.
+        let former_ids = BTreeSet::from_iter(snapshots.iter().flat_map(|it| &it.original));
         let with_data = snapshots
             .iter()
+            .filter(|it| it.original.is_none())
             .filter(|it| it.tags.iter().any(|tag| tag == DATA_TAG));
         let mut unclaimed = BTreeSet::from_iter(with_data.map(|it| &it.id));
         let (mut catalog, mut knows_all) = (Self::default(), true);
-        for Snapshot { id, tags } in snapshots {
+        for Snapshot { id, tags, .. } in snapshots {
             let Some(text) = tags.iter().find_map(|tag| tag.strip_prefix(RECEIPT_TAG)) else {
                 continue;
             };
@@ -116,6 +121,7 @@ impl Catalog {
                     receipt: id.clone(),
                     ..backup
                 }),
+                Ok(backup) if former_ids.contains(&backup.id) => {}
                 Ok(_) => catalog.leftovers.push(id.clone()),
                 // A later version may have written it.
                 Err(_) => knows_all = false,
@@ -256,6 +262,7 @@ pub(crate) mod tests {
         Snapshot {
             id: id.to_owned(),
             tags: tag.split(',').map(str::to_owned).collect(),
+            original: None,
         }
     }
 
@@ -272,6 +279,20 @@ pub(crate) mod tests {
         assert_eq!(Catalog::new(&snapshots).expired(1), ["r3", "d2"]);
         snapshots.push(snapshot("r2", "kit.receipt=of a later version"));
         assert_eq!(Catalog::new(&snapshots).expired(1), ["r3"]);
+    }
+
+    #[test]
+    fn snapshots_that_a_person_has_copied_do_not_expire() {
+        let copies = [
+            snapshot("d1", DATA_TAG),
+            snapshot("r1", &backup(1).tag().unwrap()),
+        ]
+        .map(|first| Snapshot {
+            id: format!("copy of {}", first.id),
+            original: Some(first.id),
+            tags: first.tags,
+        });
+        assert!(Catalog::new(&copies).expired(1).is_empty());
     }
 
     #[test]
