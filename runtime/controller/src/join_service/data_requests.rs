@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use kit_join::{NodeAnswer, NodeRequest};
 use kit_model::{
-    Address, Availability, BackupOrder, ClusterState, DataService, Leadership, Level, MEMBER_LABEL,
-    Node, NodeId, NodeState, STOP_LEASE, ServiceMode, ServiceStop, Spec, StopStep, SwarmOrder,
-    SwarmService, SwarmView, TaskState, Workload,
+    Address, Availability, BackupOrder, ClusterState, DataService, DrainHazard, Leadership, Level,
+    MEMBER_LABEL, Node, NodeId, NodeState, STOP_LEASE, ServiceMode, ServiceStop, Spec, StopStep,
+    SwarmOrder, SwarmService, SwarmView, TaskState, Workload,
 };
 use kit_planner::RESTORE_PAUSE;
 use kit_swarm::{ManagerEngine, ServiceDefinition};
@@ -60,6 +60,10 @@ enum Refusal {
         "Kit does not stop it, because its tasks could return in other slots, with other volumes"
     )]
     DataPerSlot,
+    #[error(
+        "Kit does not stop it, because it would return in the version whose deployment has failed"
+    )]
+    PausedUpdate,
     #[error("Kit does not stop a running job")]
     Job,
     #[error("it was deployed, scaled or started during its stop")]
@@ -373,6 +377,7 @@ fn next_stop(
         || service.pin.is_some()
         || service.leaving.is_some()
         || service.stop.is_some();
+    let has_task = |state| service.tasks.iter().any(|task| task.state == state);
     let is_per_slot = service
         .data
         .iter()
@@ -383,6 +388,9 @@ fn next_stop(
         (StopStep::Renew | StopStep::Lock, _) => return Err(Refusal::Ended),
         (_, ServiceMode::Job) => return Err(Refusal::Job),
         _ if is_changing => return Err(Refusal::Changing),
+        _ if service.hazard == Some(DrainHazard::PausedUpdate) && has_task(TaskState::Running) => {
+            return Err(Refusal::PausedUpdate);
+        }
         (_, ServiceMode::Global) => None,
         _ if !is_only_home => return Err(Refusal::FitsElsewhere),
         _ if is_per_slot => return Err(Refusal::DataPerSlot),
@@ -459,6 +467,18 @@ mod tests {
     fn service_that_could_return_elsewhere_is_not_stopped() {
         let next = next_stop(&database(), &node("home"), true, StopStep::Begin);
         assert_eq!(next, Err(Refusal::FitsElsewhere));
+    }
+
+    #[test]
+    fn service_whose_deployment_has_failed_keeps_its_old_task() {
+        let service = SwarmService {
+            hazard: Some(DrainHazard::PausedUpdate),
+            ..database()
+        };
+        assert_eq!(
+            next_stop(&service, &node("home"), false, StopStep::Begin),
+            Err(Refusal::PausedUpdate)
+        );
     }
 
     #[test]
