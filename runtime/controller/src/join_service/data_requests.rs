@@ -50,7 +50,9 @@ enum Refusal {
     NoRepository,
     #[error("the Swarm has no such service with data")]
     NoService,
-    #[error("Kit cannot stop it while it is deployed, moved, or stopped on another node")]
+    #[error(
+        "Kit cannot stop it while it is deployed, moved, or stopped or starting on another node"
+    )]
     Changing,
     #[error(
         "Kit does not stop it, because it fits other nodes and could return there without its data"
@@ -378,6 +380,11 @@ fn next_stop(
         || service.leaving.is_some()
         || service.stop.is_some();
     let has_task = |state| service.tasks.iter().any(|task| task.state == state);
+    // All members of a global service are due together.
+    let starts_elsewhere = service
+        .tasks
+        .iter()
+        .any(|task| task.state == TaskState::Starting && task.node.as_ref() != Some(&node.id));
     let is_per_slot = service
         .data
         .iter()
@@ -391,6 +398,7 @@ fn next_stop(
         _ if service.hazard == Some(DrainHazard::PausedUpdate) && has_task(TaskState::Running) => {
             return Err(Refusal::PausedUpdate);
         }
+        (_, ServiceMode::Global) if starts_elsewhere => return Err(Refusal::Changing),
         (_, ServiceMode::Global) => None,
         _ if !is_only_home => return Err(Refusal::FitsElsewhere),
         _ if is_per_slot => return Err(Refusal::DataPerSlot),
@@ -478,6 +486,23 @@ mod tests {
         assert_eq!(
             next_stop(&service, &node("home"), false, StopStep::Begin),
             Err(Refusal::PausedUpdate)
+        );
+    }
+
+    #[test]
+    fn global_service_stops_only_after_its_other_task_is_back() {
+        let mut service = SwarmService {
+            mode: ServiceMode::Global,
+            ..database()
+        };
+        service.tasks.push(Task {
+            node: Some("other".into()),
+            state: TaskState::Starting,
+            ..service.tasks[0].clone()
+        });
+        assert_eq!(
+            next_stop(&service, &node("home"), true, StopStep::Begin),
+            Err(Refusal::Changing)
         );
     }
 
