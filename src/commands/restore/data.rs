@@ -50,6 +50,8 @@ struct Step {
     service: ServiceDefinition,
     /// One for each slot.
     backups: Vec<StoredBackup>,
+    /// False if an ID has chosen one of several slots.
+    has_all_slots: bool,
 }
 
 fn parse_choice(text: &str) -> Result<Choice, &'static str> {
@@ -251,8 +253,16 @@ impl DataArgs {
                         ));
                     }
                 }
+                let mut own = listed
+                    .backups
+                    .iter()
+                    .filter(|backup| backup.service() == name);
+                let has_all_slots = !matches!(self.at, Some(Choice::Id(_)))
+                    || chosen[0].name == *name
+                    || own.all(|backup| backup.name == chosen[0].name);
                 steps.push(Step {
                     member: member.clone(),
+                    has_all_slots,
                     service,
                     backups: chosen.into_iter().cloned().collect(),
                 });
@@ -331,6 +341,10 @@ impl Step {
             .get(&self.member)
             .is_some_and(|lost| lost.contains(name))
         {
+            if !self.has_all_slots {
+                console.print(&format!("{name} has other slots, so {shown} still takes no task. Restore those, and run `kitc resume {shown} --restored {name}`"))?;
+                return console.flush();
+            }
             let (changed, left) = jobs
                 .operator
                 .confirm_restored(&self.member, std::slice::from_ref(name))
