@@ -36,7 +36,7 @@ pub(super) struct DataArgs {
     #[arg(long, value_name = "MEMBER", requires = "target")]
     from: Option<Address>,
 
-    /// Restore the service on this member [default: each that has or has lost its data]
+    /// Restore the service on this member [default: each that has lost its data, or its only one]
     #[arg(long, value_name = "MEMBER", requires = "target")]
     on: Option<Address>,
 }
@@ -192,6 +192,18 @@ impl DataArgs {
             (None, held) if held.is_empty() => having(&layout.homes),
             (None, held) => held,
         };
+        let replaces_data = self.from.is_some() || having(&layout.lost).is_empty();
+        if members.len() > 1 && replaces_data {
+            let names = members
+                .iter()
+                .map(|member| member.current(&layout.spec.moves))
+                .join(", ");
+            return Err(Failure::new(
+                DATA_NOT_RESTORED,
+                format!("{name} has data on {names}; nothing was changed"),
+            )
+            .with_help("choose one of them with --on"));
+        }
         if members.is_empty() {
             return Err(no_such_service(name).with_help(
                 "`kitc status` lists the services with data, and --on chooses another member",

@@ -243,7 +243,7 @@ impl Report {
         match &service.stop {
             Some(stop) if stop.is_locked => {
                 let message =
-                    "a restore of its data is not finished, so it stays stopped".to_owned();
+                    "a restore of its data is not finished, so it stays stopped; repeat that restore with the same options".to_owned();
                 let condition = ConditionReport::urgent(
                     DATA_NOT_RESTORED,
                     message,
@@ -255,7 +255,7 @@ impl Report {
                 });
             }
             Some(_) => self.warnings.push(format!(
-                "service {name} is stopped for a copy of its data, and Kit starts it again"
+                "service {name} is stopped for a copy of its data, and Kit starts it again unless that node is down"
             )),
             None => {}
         }
