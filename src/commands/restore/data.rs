@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use itertools::Itertools as _;
 use kit_backup::{Choice, Job, StoredBackup, choose};
-use kit_model::{Address, Repository, Timestamp};
+use kit_model::{Address, Consistency, Repository, Timestamp};
 use kit_operator::{DataLayout, Operator, Progress as _};
 use kit_provider::Revision;
 use kit_swarm::{Backup, ServiceDefinition};
@@ -143,10 +143,20 @@ impl DataArgs {
                 console.print("The services lose what was written after these times. One that runs stops for the exchange of its data, and Kit keeps the former data.")?;
                 confirm(console, "Restore?", yes)?;
             }
-            for step in steps {
+            let mut failed: Vec<&Step> = Vec::new();
+            for step in &steps {
+                // The next attempt would put the older backup over this one.
+                if let Some(first) = failed.iter().find(|first| first.shares_data_with(step)) {
+                    failures.push(format!(
+                        "{} waits for {}, with which it shares data",
+                        step.service.data.name, first.service.data.name
+                    ));
+                    continue;
+                }
                 match step.run(&from, &mut jobs, console).await {
                     Err(Failure::Coded(error, _)) if error.code == DATA_NOT_RESTORED => {
                         failures.push(format!("{} on {}", step.service.data.name, error.message));
+                        failed.push(step);
                     }
                     result => result?,
                 }
@@ -280,8 +290,11 @@ impl DataArgs {
                 });
             }
         }
-        // Of two services that share a volume, the newer backup must stay.
-        steps.sort_by_key(|step| step.backups[0].summary.taken_at);
+        // Of two services that share a volume, the consistent backup must stay, or else the newer one.
+        steps.sort_by_key(|step| {
+            let summary = step.backups[0].summary;
+            (summary.consistency != Consistency::Live, summary.taken_at)
+        });
         Ok(steps)
     }
 }
@@ -327,6 +340,17 @@ async fn next_members(
 }
 
 impl Step {
+    fn shares_data_with(&self, other: &Self) -> bool {
+        let mut pairs = self
+            .service
+            .data
+            .mounts
+            .iter()
+            .cartesian_product(&other.service.data.mounts);
+        self.member == other.member
+            && pairs.any(|(own, theirs)| own.mount.source == theirs.mount.source)
+    }
+
     async fn run(
         &self,
         from: &Option<Repository>,
