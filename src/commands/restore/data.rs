@@ -162,6 +162,9 @@ impl DataArgs {
                 }
             }
         }
+        if self.at.is_some() && !tried.is_empty() && failures.is_empty() {
+            console.print("Later backups stay, and the next restore takes the newest. If this data is right, run `kitc backup --data`")?;
+        }
         if tried.is_empty() && failures.is_empty() {
             console.print("no member waits for data")?;
         }
