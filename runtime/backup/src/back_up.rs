@@ -12,7 +12,7 @@ use crate::labels::{CHECK, LOAD, Method, shell};
 use crate::ledger::{Ledger, OF_DATA, OF_SWARM, has_passed};
 use crate::places::{Places, has_data_per_slot, tasks_of, text};
 use crate::restic::{DATABASE_PATIENCE, PATIENCE};
-use crate::sandbox::{TaskContext, host_option};
+use crate::sandbox::{TaskContext, client, host_option};
 use crate::staging::INSIDE_PREFIX;
 use crate::stop::Stop;
 use crate::store::{CHECK_PARTS, Saved, Store};
@@ -405,7 +405,24 @@ async fn back_up_service(
                     .await
                     .map_err(|_| Error::StopTooLong(limit))?
             };
-            (stop.during(copy).await?, Consistency::Stopped)
+            // Docker removes the container with its task, so the wait for its exit code begins first.
+            let id = task.map(|task| text(&task["Id"]));
+            let exit = id
+                .map(|id| client(engine, &["wait", id]).spawn())
+                .transpose()?;
+            let copy = stop.during(copy).await?;
+            let is_killed = match exit {
+                Some(exit) => exit.wait_with_output().await?.stdout.trim_ascii() == b"137",
+                None => false,
+            };
+            (
+                copy,
+                if is_killed {
+                    Consistency::Killed
+                } else {
+                    Consistency::Stopped
+                },
+            )
         }
     };
     let mut backup = source.receipt(store, copy, consistency, origin);

@@ -266,7 +266,7 @@ pub(crate) fn host_option(engine: &Engine) -> String {
     format!("--host=unix://{}", engine.socket().display())
 }
 
-fn client(engine: &Engine, arguments: &[&str]) -> Command {
+pub(crate) fn client(engine: &Engine, arguments: &[&str]) -> Command {
     let mut command = Command::new("docker");
     command
         .arg(host_option(engine))

@@ -114,6 +114,8 @@ pub enum Consistency {
     Dump,
     #[display("files of the stopped service")]
     Stopped,
+    #[display("files as after a crash: Docker killed the service after its `stop_grace_period`")]
+    Killed,
     #[display("live files, not of one moment")]
     Live,
     #[display("live files of a database, which may lack rows")]
