@@ -119,9 +119,11 @@ impl<'a> Round<'a> {
                         .iter()
                         .any(|it| !service.is_idle || it.path.exists())
                 }) {
+                    // The order for an idle service lacks its labels, which is no change of them.
+                    let known = self.ledger.settings_of(name).filter(|_| service.is_idle);
                     self.sources.push(Source {
                         name: name.clone(),
-                        settings: settings.clone(),
+                        settings: known.unwrap_or(&settings).clone(),
                         service: Some(service),
                     });
                 }

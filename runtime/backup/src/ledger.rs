@@ -154,6 +154,17 @@ impl Ledger {
             .collect();
     }
 
+    /// Returns the settings of the newest backup of `name`.
+    pub(crate) fn settings_of(&self, name: &str) -> Option<&String> {
+        Some(
+            &self
+                .newest
+                .iter()
+                .find(|backup| backup.name == name)?
+                .settings,
+        )
+    }
+
     pub(crate) fn is_due(
         &self,
         name: &str,
