@@ -149,7 +149,7 @@ impl DataArgs {
             true => Job::Check {
                 services: services
                     .iter()
-                    .filter_map(|name| jobs.layout.definitions.get(name).cloned())
+                    .filter_map(|name| jobs.layout.definition_for(name, member))
                     .collect(),
             },
             false => Job::BackUp {

@@ -55,6 +55,30 @@ pub(crate) fn homes_of<'a>(
         .filter_map(|node| Some((node.address.as_ref()?, node)))
 }
 
+impl DataLayout {
+    /// Returns the definition of a service, if `member` may know it. A worker needs a task of it: any
+    /// node can report a volume of that name, and the environment may have passwords.
+    #[must_use]
+    pub fn definition_for(&self, name: &str, member: &Address) -> Option<ServiceDefinition> {
+        let swarm = self.view.require_swarm().ok()?;
+        let service = swarm
+            .workload
+            .services()
+            .iter()
+            .find(|service| service.name == name)?;
+        let has_task = |node: &Node| {
+            service
+                .tasks
+                .iter()
+                .any(|task| task.node.as_ref() == Some(&node.id))
+                || service.stop.iter().any(|stop| stop.node == node.id)
+        };
+        let may_know =
+            self.spec.is_in_manager_group(member) || swarm.nodes_of(member).any(has_task);
+        self.definitions.get(name).filter(|_| may_know).cloned()
+    }
+}
+
 impl Operator {
     /// Returns where the data of the services is.
     ///
