@@ -226,6 +226,15 @@ pub(crate) fn restore_services(plan: &mut PlanBuilder<'_>) {
     let Ok(services) = facts.services() else {
         return;
     };
+    let opens_nodes = plan.steps.iter().any(|step| {
+        matches!(
+            step.action,
+            Action::SetAvailability {
+                availability: Availability::Active,
+                ..
+            } | Action::SetLabels { .. }
+        )
+    });
     let mut is_restored = true;
     for service in services.iter().map(|health| health.service) {
         let Some(nodes) = &service.leaving else {
@@ -242,6 +251,8 @@ pub(crate) fn restore_services(plan: &mut PlanBuilder<'_>) {
         };
         let change = match nodes.iter().all(is_drained) {
             true => Some(ServiceChange::Restore),
+            // A successor without a node would get one just before the service is restored.
+            false if service.has_successor() && opens_nodes => None,
             false => service.end_of_move(),
         };
         if let Some(change) = change {
