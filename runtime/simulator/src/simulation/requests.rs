@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Authority, Call, CallId, ClusterState, CommitResult, Effect, EffectError,
-    EffectId, Event, Inventory, Leadership, Now, Observation, Outcome, RevisionId, Spec,
-    StateVersion, StoreError, Timestamp,
+    EffectId, Event, Inventory, Leadership, MachineState, Now, Observation, Outcome, RevisionId,
+    Spec, StateVersion, StoreError, Timestamp,
 };
 use kit_planner::ensemble_reports;
 use kit_sim::{CallStep, CloudFault, Sender};
@@ -673,7 +673,12 @@ fn note_view(running: &mut Running, seen: &Observation, cluster: &SimulatedClust
                 if machines.peek().is_some() {
                     view.absent_since.remove(member);
                     // It stays dead, even if the provider no longer lists the machine.
-                    if machines.all(|machine| machine.state.is_terminal()) {
+                    // A slot shares no address or volume with its next machine, so a shutdown is enough.
+                    let is_ending =
+                        |state| state == MachineState::ShuttingDown && member.slot().is_some();
+                    if machines
+                        .all(|machine| machine.state.is_terminal() || is_ending(machine.state))
+                    {
                         view.seen_dead.insert(member.clone());
                     } else {
                         view.seen_dead.remove(member);
