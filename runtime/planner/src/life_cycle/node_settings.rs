@@ -101,7 +101,8 @@ pub(super) fn evict<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) 
     }
     let permit = admit(plan, Harm::Evict, member, node)?;
     // New labels would stop the tasks that are still moving, so they follow the drain.
-    let needs_labels = !has_restricted && wanted_labels(member.group, address, node).is_some();
+    let is_moving = has_restricted && node.availability == Availability::Pause;
+    let needs_labels = !is_moving && wanted_labels(member.group, address, node).is_some();
     if needs_labels || !facts.will_drain(member, node) {
         return plan.apply_settings(permit);
     }
