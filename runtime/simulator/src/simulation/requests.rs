@@ -366,6 +366,12 @@ impl Simulation {
             .lease_guard()
             .admit(&call, &self.policy, now)
         {
+            // After a long freeze, the reconciler no longer waits for this answer, and cannot know it.
+            if matches!(call.action, Action::RebootMachine { .. })
+                && now.boot >= call.not_after + 2 * self.policy.call_timeout
+            {
+                self.note_reboot(&call.address);
+            }
             return self.schedule(at, answer(Outcome::NotSent(refusal.to_string())));
         }
         let by = Actor::Controller {
@@ -433,6 +439,15 @@ impl Simulation {
             self.damage.note_stall(at, arrival.clamp(timeout, limit));
         }
         self.deliver(arrival, sent, process, lost);
+    }
+
+    /// Records a reboot for all machines of `address`: the power command of a host names none.
+    fn note_reboot(&mut self, address: &Address) {
+        for machine in self.cloud.machines_at(address) {
+            self.history
+                .rebooted
+                .insert((address.clone(), machine.ownership.generation));
+        }
     }
 
     /// Lets a request arrive at this time.
@@ -515,14 +530,7 @@ impl Simulation {
                     }
                 }
             }
-            Action::RebootMachine { .. } => {
-                // The power command of a host names no machine.
-                for machine in self.cloud.machines_at(address) {
-                    self.history
-                        .rebooted
-                        .insert((address.clone(), machine.ownership.generation));
-                }
-            }
+            Action::RebootMachine { .. } => self.note_reboot(address),
             Action::TerminateMachine { machine } => {
                 // A machine that was healthy has no creation any more.
                 if let Some(machine) = self.cloud.machine(machine)
