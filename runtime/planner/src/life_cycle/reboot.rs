@@ -100,14 +100,11 @@ pub(super) fn reboot_now<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<
     } else {
         "node"
     };
-    let down_for = plan
-        .facts
-        .elapsed(Timer::Down, member.address.as_str())
-        .unwrap_or_default();
-    plan.reboot(
-        permit,
-        format!("{what} is down for {} s", down_for.as_secs()),
-    )
+    let why = match plan.facts.elapsed(Timer::Down, member.address.as_str()) {
+        Some(down_for) => format!("{what} is down for {} s", down_for.as_secs()),
+        None => format!("it has no working {what}"),
+    };
+    plan.reboot(permit, why)
 }
 
 /// Continues an operation with a reboot while the node is still down.
