@@ -159,14 +159,14 @@ impl Catalog {
                 (later.origin != earlier.origin || later.has_shrunk_from(earlier))
                     .then_some(earlier)
             });
-            let kept = all
+            let retained = all
                 .iter()
                 .rev()
                 .take(keep)
                 .chain(good().take(keep))
                 .chain(before_loss.take(keep));
-            let kept = BTreeSet::from_iter(kept.map(|it| &it.id));
-            let others = all.iter().filter(|it| !kept.contains(&it.id));
+            let retained = BTreeSet::from_iter(retained.map(|it| &it.id));
+            let others = all.iter().filter(|it| !retained.contains(&it.id));
             expired.extend(others.flat_map(|it| [it.id.as_str(), it.receipt.as_str()]));
         }
         expired

@@ -65,18 +65,18 @@ impl Staging {
     /// Puts the copy into the place of the data. Returns where the old data is, if there was any.
     pub(crate) fn exchange(&self) -> Result<Option<PathBuf>> {
         let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ");
-        let kept = own_path(&self.data, self.is_inside, &format!("before-{time}"));
+        let former = own_path(&self.data, self.is_inside, &format!("before-{time}"));
         let exchange = || {
             if self.is_inside {
-                self.exchange_entries(&kept)?;
+                self.exchange_entries(&former)?;
             } else if if_exists(self.data.symlink_metadata())?.is_none() {
                 fs::rename(self.copy(), &self.data)?;
             } else {
-                fs::rename(self.copy(), &kept)?;
-                if renameat_with(CWD, &kept, CWD, &self.data, RenameFlags::EXCHANGE).is_err() {
+                fs::rename(self.copy(), &former)?;
+                if renameat_with(CWD, &former, CWD, &self.data, RenameFlags::EXCHANGE).is_err() {
                     // Not each file system can do that in one step.
-                    fs::rename(&kept, self.copy())?;
-                    fs::rename(&self.data, &kept)?;
+                    fs::rename(&former, self.copy())?;
+                    fs::rename(&self.data, &former)?;
                     fs::rename(self.copy(), &self.data)?;
                 }
             }
@@ -84,14 +84,14 @@ impl Staging {
         };
         exchange().map_err(PathError::at(&self.data))?;
         // That removes only an empty directory.
-        let _ = fs::remove_dir(&kept);
-        Ok(kept.exists().then_some(kept))
+        let _ = fs::remove_dir(&former);
+        Ok(former.exists().then_some(former))
     }
 
-    fn exchange_entries(&self, kept: &Path) -> io::Result<()> {
-        DirBuilder::new().mode(0o700).create(kept)?;
+    fn exchange_entries(&self, former: &Path) -> io::Result<()> {
+        DirBuilder::new().mode(0o700).create(former)?;
         let top = self.copy().metadata()?;
-        for (from, to) in [(&self.data, kept), (&self.copy(), self.data.as_path())] {
+        for (from, to) in [(&self.data, former), (&self.copy(), self.data.as_path())] {
             for entry in fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()? {
                 if !entry
                     .file_name()
@@ -141,14 +141,14 @@ mod tests {
                 staging
             };
             std::mem::forget(stage("interrupted"));
-            let kept = stage("db").exchange().unwrap().unwrap();
+            let former = stage("db").exchange().unwrap().unwrap();
             assert_eq!(
                 ["db", "db-wal", "interrupted"].map(|it| data.join(it).exists()),
                 [true, false, false]
             );
             assert_eq!(data.metadata().unwrap().mode() & 0o777, 0o700);
             drop(stage("db"));
-            assert_eq!(fs::read(kept.join("db-wal")).unwrap(), b"newer");
+            assert_eq!(fs::read(former.join("db-wal")).unwrap(), b"newer");
         }
     }
 }
