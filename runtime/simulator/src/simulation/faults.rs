@@ -286,6 +286,8 @@ impl Simulation {
         {
             self.history.voters_changed_at = Some(self.at);
         }
+        // The person may undo the effect of Kit's last request.
+        self.history.repeats.remove(member);
         self.inject(&CloudFault::ByHand(member.clone(), change));
     }
 
