@@ -202,8 +202,10 @@ pub(crate) fn needs_pin(
             && !is_full
             && (service.fits_with(&other.id, &other.labels) || may_stay(service, other, spec))
     };
+    let also_fits =
+        |other: &Node| other.id != node.id && service.fits_with(&other.id, &other.labels);
     // The next revision, or a demotion, may add a node of its role while the task waits.
-    let needs_only_a_role = !service.constraints.is_empty()
+    let needs_only_a_role = (!service.constraints.is_empty() || swarm.nodes.iter().any(also_fits))
         && service
             .constraints()
             .all(|constraint| constraint.attribute().as_deref() == Some("node.role"));
