@@ -96,8 +96,10 @@ impl Seen {
                 with_data.map(|it| (&it.data, &it.template["ContainerSpec"], homes)),
             )
         });
-        let held = Vec::from_iter(self.spec.members.keys().filter(|it| self.state.is_held(it)));
-        let layout = serde_json::json!([self.state.revision, held, Vec::from_iter(services)]);
+        let held_members =
+            Vec::from_iter(self.spec.members.keys().filter(|it| self.state.is_held(it)));
+        let layout =
+            serde_json::json!([self.state.revision, held_members, Vec::from_iter(services)]);
         kit_graph::sha256_hex(layout.to_string().as_bytes())
     }
 }

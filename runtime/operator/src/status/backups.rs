@@ -137,8 +137,8 @@ impl Report {
             .backups
             .iter()
             .sorted_by_key(|it| it.last_good.map(|it| it.taken_at));
-        let shown = oldest_first.take(if all { usize::MAX } else { MAX_LINES });
-        let mut lines = shown
+        let oldest_backups = oldest_first.take(if all { usize::MAX } else { MAX_LINES });
+        let mut lines = oldest_backups
             .map(|it| it.line(self.observed_at))
             .sorted()
             .collect_vec();
@@ -177,10 +177,11 @@ impl Report {
                         .undecided(&swarm.workload)
                         .is_some_and(|names| names.contains(&service.name))
             });
-            let held = lost.map(|(volume, _)| volume.owner().unwrap_or_else(|| volume.clone()));
+            let held_members =
+                lost.map(|(volume, _)| volume.owner().unwrap_or_else(|| volume.clone()));
             let members = homes_of(service, swarm)
                 .map(|(member, _)| member.clone())
-                .chain(held);
+                .chain(held_members);
             for member in members.unique().filter(|_| !service.skips_backup) {
                 let facts = reported(&member);
                 let mut backup = BackupReport::new(Some(&service.name), &member, facts, every, now);
