@@ -291,6 +291,9 @@ impl Simulation {
             return;
         }
         swarm.traffic.clear();
+        let orders = self
+            .source_of_orders()
+            .map(|member| &self.traffic.plans[member]);
         for (node, mut report) in swarm
             .nodes
             .iter()
@@ -300,11 +303,7 @@ impl Simulation {
             let agent = agent.filter(|it| it.node.generation == report.generation);
             let is = |holds: fn(&Reported) -> bool| agent.is_some_and(|it| holds(&it.reported));
             // The leader knows that a node opens its port with the next order.
-            let reopens = self
-                .traffic
-                .plans
-                .values()
-                .any(|plan| plan.serves.get(&node) == Some(&true));
+            let reopens = orders.is_some_and(|plan| plan.serves.get(&node) == Some(&true));
             report.serves = is(|it| it.is_open);
             report.runs_keepalived = is(|it| it.runs_keepalived);
             report.is_withdrawn = is(|it| it.is_withdrawn) && !reopens;
