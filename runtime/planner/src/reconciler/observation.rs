@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use kit_model::{
     BootInstant, ClusterState, Condition, Effect, EffectError, EffectId, Inventory, Leadership,
-    LeaseHolder, LeaseState, Level, Now, Observation, RevisionId, Spec, StoreError, SwarmView,
-    Versioned, Workload,
+    LeaseHolder, LeaseState, Level, Now, Observation, Phase, RevisionId, Spec, StoreError,
+    SwarmView, Versioned, Workload,
 };
 
 use crate::observation::identity::identify_observed;
@@ -173,8 +173,18 @@ impl Reconciler {
         {
             // A member can get orders from a revision that no plan has seen.
             memory.timers.reset(Timer::Demotion);
-            // It may open a port again, or keep the other one of a slot's two machines.
-            memory.timers.reset(Timer::PortClosed);
+            // It may open a port again, or keep the other one of a slot's two machines. Only the update
+            // of a member goes on in any revision.
+            for (address, operation) in &state.value.operations {
+                if address.slot().is_some()
+                    || !operation.is_update()
+                    || operation.phase != Phase::Drain
+                {
+                    memory
+                        .timers
+                        .postpone(Timer::PortClosed, address.as_str(), now.boot);
+                }
+            }
         }
         // A redeemed join ticket opens no lease. Otherwise many joins would delay the leader again
         // and again.
