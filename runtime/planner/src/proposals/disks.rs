@@ -106,7 +106,7 @@ fn next_record(plan: &PlanBuilder<'_>, volume: &VolumeSpec<'_>) -> Option<DiskRe
     }
     // An incomplete listing may hide whose a node is.
     if is_read && facts.inventory.complete && record.owners != DataOwners::TooMany {
-        record.owners = DataOwners::Named(data.owners(volume, &record));
+        record.owners = DataOwners::Named(data.owners(volume, &record, facts.state));
         let others = plan
             .next_state
             .disks

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Address, Approval, ClusterState, DataOwners, DiskRecord, LocalData, Node, Pin, Role,
+    Address, Approval, ClusterState, DataOwners, DiskRecord, LocalData, Node, Pin, Role, Spec,
     SwarmService, VolumeSpec,
 };
 
@@ -53,7 +53,12 @@ impl<'a> DataView<'a> {
 
     /// Returns the services with data on `volume`: those of its record, and those that the Swarm shows.
     /// If the node was removed before Kit read its tasks, each service that fits the member counts.
-    pub(crate) fn owners(self, volume: &VolumeSpec<'_>, record: &DiskRecord) -> BTreeSet<String> {
+    pub(crate) fn owners(
+        self,
+        volume: &VolumeSpec<'_>,
+        record: &DiskRecord,
+        state: &ClusterState,
+    ) -> BTreeSet<String> {
         let (observed, member) = (self.observed, &volume.member.address);
         let nodes = Vec::from_iter(observed.swarm.nodes_of(member));
         let (mut names, is_forgotten) = match &record.owners {
@@ -66,11 +71,20 @@ impl<'a> DataView<'a> {
                 (BTreeSet::new(), !nodes.iter().any(had_disk))
             }
         };
+        let last_good = state
+            .last_good
+            .get(member.group())
+            .and_then(|good| self.specs.get(good));
         let is_here = |data: &[LocalData]| data.iter().any(|place| self.is_on(volume, place));
         for service in observed.swarm.workload.services() {
             let keeps_host_name = observed.inventory.self_reported;
+            let fits = |spec: &Spec| {
+                spec.contains(member)
+                    && unmet_on_new_node(service, spec, member, keeps_host_name).is_none()
+            };
+            // The node may still have had the labels of an earlier revision.
             let may_have_run = (is_forgotten
-                && unmet_on_new_node(service, observed.spec, member, keeps_host_name).is_none())
+                && (fits(observed.spec) || last_good.is_some_and(|spec| fits(spec))))
                 || service
                     .pin
                     .iter()
@@ -123,7 +137,7 @@ impl<'a> DataView<'a> {
                 continue;
             }
             if record.owners != DataOwners::TooMany {
-                record.owners = DataOwners::Named(self.owners(&volume, &record));
+                record.owners = DataOwners::Named(self.owners(&volume, &record, state));
             }
             for owner in record.undecided(workload).unwrap_or_default() {
                 let service = workload
