@@ -153,6 +153,20 @@ impl ServiceGuard {
                 .contains(&consent_key(owner, address, Some(machine)))
     }
 
+    /// Ends the consents to delete data of `owner` with a machine of `address` other than these.
+    pub fn end_used_consents<'a>(
+        &mut self,
+        owner: &str,
+        address: &Address,
+        machines: impl Iterator<Item = &'a MachineId>,
+    ) {
+        let key = consent_key(owner, address, None);
+        let open =
+            Vec::from_iter(machines.map(|machine| consent_key(owner, address, Some(machine))));
+        self.may_lose
+            .retain(|entry| !entry.starts_with(&key) || *entry == key || open.contains(entry));
+    }
+
     /// Ends the consents for all members and slots except those that are `changing`.
     pub fn retain_consents(&mut self, changing: impl Iterator<Item = Address>) {
         let keys = BTreeSet::from_iter(changing.map(|address| key_of(address.as_str())));

@@ -3,6 +3,7 @@
 use kit_model::{Address, Node, Pin};
 
 use crate::builder::PlanBuilder;
+use crate::facts::traffic::running_nodes;
 
 /// Ends the consents for each member or slot whose own change is over. Other changes may wait for
 /// weeks, and its next loss must need a new consent.
@@ -14,6 +15,7 @@ pub(crate) fn end_consents(plan: &mut PlanBuilder<'_>) {
     if facts.state.guard.pinning && facts.services().is_err() {
         return;
     }
+    end_used_consents(plan);
     let services = facts.swarm.workload.services().iter();
     let pinned = services
         .flat_map(|service| &service.pin)
@@ -30,6 +32,31 @@ pub(crate) fn end_consents(plan: &mut PlanBuilder<'_>) {
     let mut changing = Vec::from_iter(wanted.filter(|address| is_changing(plan, address)));
     changing.extend(pinned.chain(removed).cloned());
     plan.state_mut().guard.retain_consents(changing.into_iter());
+}
+
+/// Ends the consent for a deleted disk once its service writes to the next one of that member.
+fn end_used_consents(plan: &mut PlanBuilder<'_>) {
+    let facts = plan.facts;
+    for service in facts
+        .swarm
+        .workload
+        .services()
+        .iter()
+        .filter(|service| service.has_data())
+    {
+        let nodes = running_nodes(service).filter_map(|node| facts.swarm.node(node));
+        for machine in nodes.filter_map(|node| facts.data().machine_of(node)) {
+            let address = &machine.ownership.address;
+            let live = facts
+                .observed
+                .member(address)
+                .live()
+                .map(|machine| &machine.id);
+            plan.state_mut()
+                .guard
+                .end_used_consents(&service.name, address, live);
+        }
+    }
 }
 
 /// True if Kit has yet to replace a machine of `address`, or to take a service off its node.
