@@ -8,7 +8,7 @@ use kit_model::{
 };
 
 use crate::facts::services::failure_on_new_nodes;
-use crate::gate::{Cause, Disruption, Gate, Harm};
+use crate::gate::{Cause, Disruption, Gate, Harm, MemberContext};
 use crate::reconcile_state::timers::Timer;
 use crate::scheduling::budget::ServiceHealth;
 use crate::scheduling::placement::{ends_with_demotion, may_stay, unmet_on_new_node};
@@ -219,12 +219,35 @@ impl<'s> Gate<'_, 's> {
                             .live()
                             .all(|machine| self.check_deregistered(machine).is_ok())))
         });
-        let verdict = if is_untouched {
+        let verdict = if is_untouched || self.has_only_closed_ports(member) {
             Verdict::GiveWay
         } else {
             Verdict::Wait
         };
         verdict.because(health.over_budget()).for_member()
+    }
+
+    /// True if the wave of a slot has closed readiness ports, and has done nothing else yet.
+    fn has_only_closed_ports(&self, member: &MemberContext<'s>) -> bool {
+        let facts = self.facts;
+        let wave = facts
+            .state
+            .wave_of(&member.address)
+            .filter(|wave| wave.phase == Phase::Drain);
+        member.group.readiness.is_some()
+            && wave.is_some_and(|wave| {
+                wave.addresses().all(|address| {
+                    let slot = facts.observed.member(&address);
+                    !self.decisions.has_step(&address)
+                        && slot
+                            .live()
+                            .all(|machine| machine.ownership.generation < wave.generation)
+                        && slot
+                            .nodes
+                            .iter()
+                            .all(|node| node.availability == Availability::Active)
+                })
+            })
     }
 
     /// A demotion stops the tasks that need a manager, so it waits while their services start others

@@ -42,7 +42,7 @@ use crate::life_cycle::traffic::port_failure;
 use crate::life_cycle::undo::{finish_step, restore_availability};
 use crate::reconcile_state::timers::Timer;
 use crate::repair;
-use crate::step::{Progress, Refusal, StepResult};
+use crate::step::{Progress, Refusal, StepResult, Verdict};
 
 /// Slot of a wave with its machines that are not terminated.
 struct WaveSlot<'s> {
@@ -551,6 +551,7 @@ fn empty_slot<'s>(plan: &mut PlanBuilder<'s>, slot: &WaveSlot<'s>) -> StepResult
     match empty_machine(plan, member, former, Cause::Update) {
         Err(Refusal {
             condition: Condition::ServiceBudget { shortage, budget },
+            verdict: Verdict::Wait,
             ..
         }) => {
             let limit = member
