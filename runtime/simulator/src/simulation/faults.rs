@@ -309,7 +309,8 @@ impl Simulation {
         let action = Action::TakeSnapshot {
             volume,
             since: self.at,
-            keep: 1,
+            // An earlier order may still need its snapshot.
+            keep: u32::MAX,
         };
         self.execute_by_hand(member, action);
         let now = Now {
