@@ -40,6 +40,11 @@ struct StoppedTask {
 }
 
 impl WrittenData {
+    /// Forgets the stopped tasks of replicas that a person has removed.
+    pub(super) fn forget_slots(&mut self, is_removed: impl Fn(&Slot) -> bool) {
+        self.stopped.retain(|task| !is_removed(&task.slot));
+    }
+
     fn may_move(&self, task: &StoppedTask) -> bool {
         self.may_leave.contains_key(&task.address)
             || task

@@ -51,6 +51,7 @@ impl Simulation {
             service.listed.mode = ServiceMode::Replicated(usual * factor);
             let is_surplus = |slot: &Slot| matches!(slot, Slot::Replica(n) if *n > usual * factor);
             service.started.retain(|slot| !is_surplus(slot));
+            service.data.forget_slots(is_surplus);
             for task in &mut service.tasks {
                 if is_surplus(&task.slot) && task.is_wanted() && task.node.is_some() {
                     task.state = TaskState::Stopping;
