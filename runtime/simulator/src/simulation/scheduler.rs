@@ -556,6 +556,17 @@ impl Simulation {
                     })
         };
         let taken = Vec::from_iter(hosts.values().filter(is_demoted).chain(new.iter().copied()));
+        if !new.is_empty() {
+            let free = self.scheduler.free_resources(hosts.keys());
+            for service in self
+                .scheduler
+                .services
+                .iter_mut()
+                .filter(|it| it.listed.reserved != Resources::NONE)
+            {
+                service.free.clone_from(&free);
+            }
+        }
         let mut violations = Vec::new();
         for service in &mut self.scheduler.services {
             if self
