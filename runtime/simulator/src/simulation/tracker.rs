@@ -168,6 +168,15 @@ impl Simulation {
             for spec in self.history.specs.values_mut().chain([&mut self.wanted]) {
                 *spec = spec.scaled(&state);
             }
+            // A new member or slot may later get the name of a removed one, whose machines have all ended.
+            self.history.created.retain(|address| {
+                self.wanted.contains(address)
+                    || state.intent(address).is_some()
+                    || self
+                        .cloud
+                        .live_machines_at(address)
+                        .any(|machine| machine.state != MachineState::ShuttingDown)
+            });
             let was_stopped = old.is_some_and(|old| old.guard.stopped.is_some());
             self.tracker.stops += u32::from(state.guard.stopped.is_some() && !was_stopped);
             self.history.note_committed(state, self.at);
