@@ -165,6 +165,7 @@ impl Simulation {
                 new: &state,
             });
             self.check_deleted_data(old.as_deref(), &state);
+            self.note_repairs(&state);
             for spec in self.history.specs.values_mut().chain([&mut self.wanted]) {
                 *spec = spec.scaled(&state);
             }

@@ -1,12 +1,13 @@
 //! The checks of I33. They read the world, the operator's file, and the forecasts that the operator
-//! has seen. They never read what the planner intends.
+//! has seen. Of the cluster state, they read only when a termination became final.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Availability, ClusterState, Condition, GroupSpec, NodeId, Now, Timestamp,
+    Action, Address, Availability, ClusterState, Condition, GroupSpec, MachineId, NodeId, Now,
+    Timestamp,
 };
 use kit_planner::{Specs, forecast, identify_nodes};
 use kit_sim::{Sender, SimNode};
@@ -50,6 +51,8 @@ pub(super) struct TrafficWatch {
     vacant_since: BTreeMap<NodeId, Timestamp>,
     /// Last time at which each member could hold its floating IP.
     could_hold_at: BTreeMap<Address, Timestamp>,
+    /// Machines whose termination was committed while they suffered from a fault.
+    given_up_in_fault: BTreeSet<MachineId>,
 }
 
 impl Simulation {
@@ -59,6 +62,21 @@ impl Simulation {
             let watch = &mut self.traffic.watch;
             watch.leader_frozen_until = Some(until).max(watch.leader_frozen_until);
             self.touch_traffic();
+        }
+    }
+
+    /// Records the machines with a fault that the cluster state `new` gives up.
+    pub(in crate::simulation) fn note_repairs(&mut self, new: &ClusterState) {
+        let since = self.damage.before_stall(self.at - MAX_UNNOTICED);
+        let known = std::mem::take(&mut self.traffic.watch.given_up_in_fault);
+        for (address, operation) in &new.operations {
+            let is_repair =
+                |id: &&MachineId| known.contains(*id) || self.damage.was_hit(address, since);
+            let machines = operation.pending_termination.iter().filter(is_repair);
+            self.traffic
+                .watch
+                .given_up_in_fault
+                .extend(machines.cloned());
         }
     }
 
@@ -225,9 +243,11 @@ impl Simulation {
             return;
         };
         // A repair does not wait, also if the node has returned since Kit decided it.
+        let given_up = &self.traffic.watch.given_up_in_fault;
         if self
             .damage
             .was_hit(address, self.damage.before_stall(at - MAX_UNNOTICED))
+            || node.machine.iter().any(|id| given_up.contains(id))
         {
             return;
         }
