@@ -40,7 +40,9 @@ impl Resume {
         console.moves = operator.moves().await;
         if let Some(member) = self.member.as_ref().filter(|_| !self.restored.is_empty()) {
             let first = member.first(&console.moves);
-            let (changed, left) = operator.confirm_restored(&first, &self.restored).await?;
+            let (changed, left) = operator
+                .confirm_restored(&first, &self.restored, None)
+                .await?;
             console.print(&match left.is_empty() {
                 true => {
                     format!("{member} waits for no more data. A task that runs on another node stays there")

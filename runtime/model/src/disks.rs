@@ -12,6 +12,9 @@ use crate::{Address, ClusterState, NodeId, SwarmService, Workload};
 /// Size of the decisions about other disks from which no further one is recorded, in bytes.
 const DECISION_BYTES: usize = 1 << 10;
 
+/// First format with [`DiskRecord::restored_on`].
+const RESTORED_ON_FORMAT: u32 = 20;
+
 /// Data of services on one volume, or on the disks of a host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -28,6 +31,9 @@ pub struct DiskRecord {
     /// node without that label has joined so, because its disk was blank.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub new_nodes: BTreeSet<NodeId>,
+    /// The node on whose disk an operator has restored data. A later node may have another disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_on: Option<NodeId>,
 }
 
 /// Services with data on a disk.
@@ -145,10 +151,39 @@ impl ClusterState {
         }
     }
 
+    /// Records that a held `member` has the data of `owner` again, on the disk of `node`.
+    pub fn confirm_restored(&mut self, member: &Address, node: Option<&NodeId>, owner: &str) {
+        let node = node.filter(|_| self.format >= RESTORED_ON_FORMAT);
+        if let Some(node) = node {
+            self.forget_restores_except_on(member, node);
+        }
+        for volume in [member.clone(), member.data_volume()] {
+            if let Some(record) = self.disks.get_mut(&volume).filter(|record| record.is_lost) {
+                record.restored_on = node.cloned().or(record.restored_on.take());
+                self.decide(&volume, owner);
+            }
+        }
+    }
+
+    /// Ends the decisions about the disks of `member` if it was restored as another node than
+    /// `node`. A held member always joins drained, so its join does not show a second loss.
+    pub fn forget_restores_except_on(&mut self, member: &Address, node: &NodeId) {
+        for volume in [member.clone(), member.data_volume()] {
+            let record = self.disks.get(&volume);
+            if record
+                .and_then(|record| record.restored_on.as_ref())
+                .is_some_and(|other| other != node)
+            {
+                self.reopen_decisions(&volume);
+            }
+        }
+    }
+
     /// Ends the decisions about `volume`, because it is replaced again.
     pub fn reopen_decisions(&mut self, volume: &Address) {
         if let Some(record) = self.disks.get_mut(volume) {
             record.decided.clear();
+            record.restored_on = None;
         }
     }
 }

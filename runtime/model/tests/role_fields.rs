@@ -1,7 +1,7 @@
 //! An older controller ignores a field that it does not know, without an error. Only a higher
 //! `STATE_FORMAT` makes a commit wait until all managers know the field.
 
-/// Fields of the roles and of their records, as of `STATE_FORMAT` 19.
+/// Fields of the roles and of their records, as of `STATE_FORMAT` 20.
 const KNOWN_FIELDS: &str = "
     plain.Node: labels grace start_timeout
     stateful.Member: data run health join promote remove grace start_timeout

@@ -386,7 +386,11 @@ impl Step {
             }
             let (changed, left) = jobs
                 .operator
-                .confirm_restored(&self.member, std::slice::from_ref(name))
+                .confirm_restored(
+                    &self.member,
+                    std::slice::from_ref(name),
+                    Some(&jobs.layout.view),
+                )
                 .await?;
             if left.is_empty() {
                 console.print(&format!(

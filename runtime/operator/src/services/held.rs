@@ -43,7 +43,7 @@ impl ClusterView {
 
 impl Operator {
     /// Records that a held member has the data of `services` again. Returns the services that it
-    /// still waits for.
+    /// still waits for. `began_with` is an observation from before the restore; the default is now.
     ///
     /// # Errors
     /// If no manager answers, or the member does not wait for one of them.
@@ -51,6 +51,7 @@ impl Operator {
         &self,
         member: &Address,
         services: &[String],
+        began_with: Option<&ClusterView>,
     ) -> Result<(Changed, Vec<String>)> {
         let spec = self.spec_to_change(None).await?;
         let view = self.view(Some(&spec)).await?;
@@ -67,13 +68,18 @@ impl Operator {
             return Err(OperatorError::new(codes::CHANGE_REFUSED, why)
                 .with_help("`kitc status` names the members that wait, and their services"));
         }
+        let mut nodes = began_with
+            .unwrap_or(&view)
+            .require_swarm()?
+            .nodes_of(member);
+        let node = nodes
+            .find(|node| node.is_ready() && node.is_recorded_as(member))
+            .map(|node| &node.id);
         let changed = self
             .change_state(None, None, &|state| {
                 let mut next = state.clone();
-                for volume in [member.clone(), member.data_volume()] {
-                    if next.disks.get(&volume).is_some_and(|record| record.is_lost) {
-                        services.iter().for_each(|name| next.decide(&volume, name));
-                    }
+                for name in services {
+                    next.confirm_restored(member, node, name);
                 }
                 Ok(next)
             })

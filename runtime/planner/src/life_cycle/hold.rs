@@ -59,6 +59,8 @@ pub(super) fn continue_hold(
     node: &Node,
 ) -> StepResult<Progress> {
     let address = &member.address;
+    plan.state_mut()
+        .forget_restores_except_on(address, &node.id);
     let (waits, is_drained) = (
         needs_decision(plan, address) || awaits_volume(plan, address),
         node.availability == Availability::Drain,

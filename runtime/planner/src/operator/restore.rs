@@ -105,6 +105,7 @@ pub fn begin_restore(state: &ClusterState, generation: Generation) -> ClusterSta
     next.guard.may_lose.clear();
     for record in next.disks.values_mut() {
         record.decided.clear();
+        record.restored_on = None;
     }
     next.maintenance.clear();
     next.paused_members.clear();
