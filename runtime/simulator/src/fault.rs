@@ -117,6 +117,7 @@ faults! {
     Load "load" Everywhere 600 "triples the replicas of each service with reservations";
     Relabel "relabel" Operator 0 "commits other values for the node labels of one group, or the former ones again";
     Availability "availability" Operator 0 "commits in turn: the opposite `tasks` for managers, a drained member in each group, a paused one, and the file's settings";
+    BackUp "back-up" Operator 0 "backs up the data of all services; the operator then restores a held member instead of giving its data up";
 }
 
 /// Target of a fault.
@@ -173,6 +174,11 @@ impl FaultKind {
     pub fn info(self) -> &'static FaultInfo {
         // The table defines the kinds, in the same order.
         &FAULTS[self as usize]
+    }
+
+    /// False if a schedule has it only on request, so that each seed keeps its faults.
+    pub(crate) const fn is_drawn(self) -> bool {
+        !matches!(self, Self::BackUp)
     }
 
     /// True if a manager with this fault loses its Swarm state or its vote.

@@ -88,7 +88,7 @@ pub(crate) fn dense_schedule(
     let possible = kinds
         .iter()
         .copied()
-        .filter(|kind| cluster.can_have(*kind) && *kind != FaultKind::Load);
+        .filter(|kind| kind.is_drawn() && cluster.can_have(*kind) && *kind != FaultKind::Load);
     let (changes, others): (Vec<_>, Vec<_>) =
         possible.partition(|kind| kind.is_change() && *kind != FaultKind::Pin);
     let pools = [&changes, &changes, &others, &others, &others, &others];
@@ -119,7 +119,7 @@ pub(crate) fn schedule_of_changes(
     let possible = kinds
         .iter()
         .copied()
-        .filter(|kind| cluster.can_have(*kind) && *kind != FaultKind::Load);
+        .filter(|kind| kind.is_drawn() && cluster.can_have(*kind) && *kind != FaultKind::Load);
     let (changes, others): (Vec<_>, Vec<_>) = possible.partition(|kind| kind.is_change());
     draw.any_of(&[FaultKind::Deploy, FaultKind::DeployData], Duration::ZERO);
     for (pool, fewest, most) in [(&changes, 2, 5), (&others, 0, 3)] {
@@ -275,17 +275,18 @@ impl<'a> ScheduleGenerator<'a> {
             .iter()
             .copied()
             .filter(|kind| {
-                !matches!(
-                    kind,
-                    FaultKind::DeployData
-                        | FaultKind::Deploy
-                        | FaultKind::Reboot
-                        | FaultKind::PauseMember
-                        | FaultKind::Move
-                        | FaultKind::Load
-                        | FaultKind::Relabel
-                        | FaultKind::Availability
-                )
+                kind.is_drawn()
+                    && !matches!(
+                        kind,
+                        FaultKind::DeployData
+                            | FaultKind::Deploy
+                            | FaultKind::Reboot
+                            | FaultKind::PauseMember
+                            | FaultKind::Move
+                            | FaultKind::Load
+                            | FaultKind::Relabel
+                            | FaultKind::Availability
+                    )
             })
             .collect();
         if let Some(&kind) = self.random.pick(&kinds) {
@@ -657,6 +658,7 @@ mod tests {
         }
         // Only hosts are rebooted, and only groups with a range get a load.
         seen.extend([FaultKind::Reboot, FaultKind::Load]);
+        seen.extend(all.iter().filter(|kind| !kind.is_drawn()));
         assert_eq!(seen, all);
     }
 

@@ -6,6 +6,7 @@ mod data;
 mod drawn;
 mod mutations;
 mod regressions;
+mod restores;
 mod search;
 mod services;
 mod traffic;

@@ -177,6 +177,7 @@ impl Simulation {
             FaultKind::Pause => self.operator.changes.push_back(Change::Pause),
             FaultKind::Reboot => self.operator.changes.push_back(Change::Reboot),
             FaultKind::Load => self.change_load(1),
+            FaultKind::BackUp => self.back_up_rows(),
             FaultKind::DeployData => self.deploy(&stack_with_data()),
             FaultKind::Deploy => self.deploy(&sample_stack(self.cluster.managers())),
             FaultKind::RotateCa if self.may_rotate_ca() => self.inject(&CloudFault::RotateCa),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kit_model::{
     Action, Address, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState,
     CommitResult, Condition, Consent, Inventory, Leadership, MEMBER_LABEL, MachineState, Node,
-    NodeState, Now, Outcome, Plan, SnapshotId, Spec, Versioned,
+    NodeId, NodeState, Now, Outcome, Plan, SnapshotId, Spec, Versioned,
 };
 use kit_planner::{
     OperatorPlanner, Resume, RetryTracker, Specs, commit_revision, order, pause, resume,
@@ -15,7 +15,7 @@ use kit_planner::{
 };
 use kit_sim::{CloudFault, NodeChange, Sender};
 
-use super::scheduler::NO_SUITABLE_NODE;
+use super::scheduler::{NO_SUITABLE_NODE, RestoreProgress};
 use super::{Simulation, Task};
 use crate::cluster::ClusterChanges;
 use crate::fault::FaultKind;
@@ -49,6 +49,8 @@ pub(super) enum Change {
     Reboot,
     Resume(ResumeOptions),
     Order(Address, Option<SnapshotId>),
+    /// The end of `kitc restore` for one service, on this node of a member.
+    Restored(Address, NodeId, String),
 }
 
 /// Options of `kitc resume`.
@@ -393,6 +395,11 @@ impl Simulation {
                 "pauses the cluster".to_owned(),
             )),
             Change::Pause => None,
+            Change::Restored(member, node, service) => {
+                let mut next = state.clone();
+                next.confirm_restored(member, Some(node), service);
+                (next != *state).then(|| (next, format!("has restored {service} on {member}")))
+            }
             Change::PauseMember(member) => {
                 let next = kit_planner::pause_member(state, &committed, member, "maintenance");
                 Some((self.unless_refused(next)?, format!("pauses {member}")))
@@ -503,8 +510,35 @@ impl Simulation {
         running.map_or(&[], |running| running.reconciler.blocked())
     }
 
+    /// Continues `kitc restore`, with one service after another. False if no lost data has a backup.
+    fn restore_held_members(&mut self) -> bool {
+        let mut lost = Vec::new();
+        for blocked in self.blocked() {
+            if let (Some(volume), Condition::DataLost { owners }) =
+                (&blocked.address, &blocked.reason)
+            {
+                let member = volume.owner().unwrap_or_else(|| volume.clone());
+                lost.extend(owners.iter().map(|owner| (member.clone(), owner.clone())));
+            }
+        }
+        lost.into_iter().any(
+            |(member, service)| match self.continue_restore(&member, &service) {
+                RestoreProgress::NoBackup => false,
+                RestoreProgress::Unfinished => true,
+                RestoreProgress::Complete(node) => {
+                    let change = Change::Restored(member, node, service);
+                    if !self.operator.changes.contains(&change) {
+                        self.operator.changes.push_back(change);
+                    }
+                    true
+                }
+            },
+        )
+    }
+
     /// Resumes what has needed an operator for several checks.
     fn solve_problems(&mut self) {
+        let restoring = self.restore_held_members();
         let is_over = self.at >= self.faults_over_at;
         let image = |spec: &Spec| spec.manager_group().map(|group| group.content.clone());
         let is_harmful =
@@ -527,6 +561,7 @@ impl Simulation {
                 Condition::NeedsOutage | Condition::ServiceWouldEnd { .. } => {
                     allow(Permission::Outage)
                 }
+                Condition::DataLost { .. } if restoring => None,
                 Condition::DataAtRisk { owners }
                 | Condition::DataLost { owners }
                 | Condition::DataKept { owners, .. } => Some(ResumeOptions {

@@ -7,6 +7,7 @@
 mod data;
 mod load;
 mod ports;
+mod restores;
 mod scaling;
 mod writer;
 
@@ -21,6 +22,7 @@ use kit_model::{
 };
 use kit_sim::{Sender, SimCloud, SimNode, refusal};
 
+pub(super) use self::restores::RestoreProgress;
 use super::damage::Damage;
 use super::{Simulation, Task};
 use crate::SimulatedCluster;
@@ -98,6 +100,7 @@ struct RunningService {
     tasks: Vec<SimTask>,
     data: data::WrittenData,
     rows: writer::Rows,
+    backups: restores::Backups,
     /// Nodes on which another service has one of its host ports.
     ports_in_use: BTreeSet<NodeId>,
     /// Memory and CPUs that are left on each node. Empty if it reserves none.

@@ -26,10 +26,10 @@ pub(super) struct Rows {
 
 /// One place of a service's data on one disk.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Store {
+pub(super) struct Store {
     /// Position in the service's list of data.
-    place: usize,
-    disk: DiskId,
+    pub(super) place: usize,
+    pub(super) disk: DiskId,
 }
 
 #[derive(Debug, Clone)]
@@ -54,6 +54,17 @@ impl Writes {
 }
 
 impl Rows {
+    /// Returns the stores in which `address` has written rows.
+    pub(super) fn stores_of(&self, address: &Address) -> impl Iterator<Item = &Store> {
+        let written = self.written.iter();
+        written.filter_map(move |(store, writes)| (writes.address == *address).then_some(store))
+    }
+
+    /// Returns the stores that have rows.
+    pub(super) fn stores(&self) -> impl Iterator<Item = &Store> {
+        self.written.keys()
+    }
+
     /// Records that the operator has given up the rows on the disks that `address` has had so far.
     pub(super) fn give_up(&mut self, address: &Address) {
         for writes in self.written.values_mut() {
@@ -124,7 +135,7 @@ impl Simulation {
     }
 
     /// Returns the stores that a task of `service` would use on `host`.
-    fn stores_on(&self, service: &RunningService, host: &Host) -> Vec<Store> {
+    pub(super) fn stores_on(&self, service: &RunningService, host: &Host) -> Vec<Store> {
         let store = |(place, data)| {
             let disk = match self.volume_with(data, &host.actual.address) {
                 Some(volume) => self.cloud.volumes_at(&volume).next()?.disk_id(),
@@ -142,7 +153,7 @@ impl Simulation {
     }
 
     /// Returns the time up to which `reader` has the rows of `store`. `None` if it has none.
-    fn readable_until(&self, store: &Store, reader: &DiskId) -> Option<Timestamp> {
+    pub(super) fn readable_until(&self, store: &Store, reader: &DiskId) -> Option<Timestamp> {
         match reader {
             _ if *reader == store.disk => Some(self.at),
             DiskId::Root(..) => None,
@@ -203,13 +214,19 @@ impl Simulation {
             let Some(current) = current.find(|current| current.place == store.place) else {
                 continue;
             };
-            let until = self.readable_until(store, &current.disk);
+            let until = self.present_until(service, store, &current.disk);
             if until.is_some() && matches!(service.listed.data[store.place], LocalData::Volume(_)) {
                 // Each node reports the names of its volumes, also a new node on an old disk.
                 service.listed.used_nodes.insert(host.listed.id.clone());
             }
             if !writes.is_given_up && !service.rows.discarded.contains(&store.disk) {
-                missing += writes.rows_after(until.unwrap_or(Timestamp::ZERO));
+                let accepted = service
+                    .backups
+                    .accepted_from(store)
+                    .map_or(0, |time| writes.rows_after(time));
+                missing += writes
+                    .rows_after(until.unwrap_or(Timestamp::ZERO))
+                    .saturating_sub(accepted);
             }
         }
         missing
@@ -263,7 +280,7 @@ impl Simulation {
         for (store, writes) in written.iter().filter(|(store, _)| store.place == place) {
             let times = readers
                 .iter()
-                .filter_map(|reader| self.readable_until(store, reader));
+                .filter_map(|reader| self.present_until(service, store, reader));
             lost += writes.rows_after(times.max().unwrap_or(Timestamp::ZERO));
             all += writes.rows_after(Timestamp::ZERO);
         }
