@@ -3,7 +3,7 @@
 //! Docker forgets where a service ran when it removes the node. So Kit records that while a member
 //! is down or changes, and drops the record when the member is back with its data.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +34,9 @@ pub struct DiskRecord {
     /// The node on whose disk an operator has restored data. A later node may have another disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_on: Option<NodeId>,
+    /// For a new member that takes the place of dead ones: the member that had each owner's data.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub predecessors: BTreeMap<String, Address>,
 }
 
 /// Services with data on a disk.

@@ -12,3 +12,4 @@ pub(crate) mod maintenance;
 pub(crate) mod records;
 pub(crate) mod removal;
 pub(crate) mod snapshots;
+pub(crate) mod successors;

@@ -52,6 +52,8 @@ struct Step {
     backups: Vec<StoredBackup>,
     /// False if an ID has chosen one of several slots.
     has_all_slots: bool,
+    /// The repository of another member.
+    from: Option<Repository>,
 }
 
 fn parse_choice(text: &str) -> Result<Choice, &'static str> {
@@ -119,13 +121,7 @@ impl DataArgs {
         let named = target
             .map(|name| self.resolve(name, &jobs.layout))
             .transpose()?;
-        let from = match &self.from {
-            Some(member) => Some(
-                jobs.repository_of(Some(member.first(&jobs.layout.spec.moves)))
-                    .await?,
-            ),
-            None => None,
-        };
+
         let (mut tried, mut failures) = (BTreeSet::new(), Vec::new());
         while let Some(wanted) = interrupt::or_fail(next_members(
             &mut jobs,
@@ -137,7 +133,7 @@ impl DataArgs {
         {
             tried.extend(wanted.keys().cloned());
             let steps = self
-                .plan(&wanted, &from, &mut jobs, &mut failures, console)
+                .plan(&wanted, &mut jobs, &mut failures, console)
                 .await?;
             if !steps.is_empty() {
                 console.print("The services lose what was written after these times. One that runs stops for the exchange of its data, and Kit keeps the former data.")?;
@@ -153,7 +149,7 @@ impl DataArgs {
                     ));
                     continue;
                 }
-                match step.run(&from, &mut jobs, console).await {
+                match step.run(&mut jobs, console).await {
                     Err(Failure::Coded(error, _)) if error.code == DATA_NOT_RESTORED => {
                         failures.push(format!("{} on {}", step.service.data.name, error.message));
                         failed.push(step);
@@ -228,21 +224,52 @@ impl DataArgs {
             .collect())
     }
 
+    /// Groups the services by their member, and by the other member that has their backups.
+    fn by_source<'a>(
+        &self,
+        wanted: &'a Wanted,
+        layout: &DataLayout,
+    ) -> BTreeMap<(&'a Address, Option<Address>), Vec<&'a String>> {
+        let given = self
+            .from
+            .as_ref()
+            .map(|member| member.first(&layout.spec.moves));
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for (member, services) in wanted {
+            for name in services {
+                let source = given.as_ref().or_else(|| layout.predecessor(member, name));
+                groups
+                    .entry((member, source.cloned()))
+                    .or_default()
+                    .push(name);
+            }
+        }
+        groups
+    }
+
     /// Chooses and prints the backups.
     async fn plan(
         &self,
         wanted: &Wanted,
-        from: &Option<Repository>,
+
         jobs: &mut DataJobs<'_>,
         failures: &mut Vec<String>,
         console: &mut Console,
     ) -> Result<Vec<Step>, Failure> {
         let mut steps = Vec::new();
-        for (member, services) in wanted {
+        for ((member, source), services) in self.by_source(wanted, &jobs.layout) {
+            let origin = source
+                .iter()
+                .map(|source| format!(" from {}", jobs.name_of(source)))
+                .join("");
+            let from = match source {
+                Some(_) => Some(jobs.repository_of(source).await?),
+                None => None,
+            };
             let listed = jobs.run(member, &Job::List { from: from.clone() }).await?;
             let (shown, now) = (jobs.name_of(member), jobs.operator.now().wall);
             failures.extend(listed.failures.iter().map(|why| format!("{shown}: {why}")));
-            for name in services.iter().filter(|_| listed.failures.is_empty()) {
+            for name in services.into_iter().filter(|_| listed.failures.is_empty()) {
                 let Some(service) = jobs.layout.definitions.get(name).cloned() else {
                     failures.push(format!(
                         "{shown}: the Swarm has no service {name} with data; deploy it first"
@@ -262,7 +289,7 @@ impl DataArgs {
                 };
                 for backup in &chosen {
                     console.print(&printable_line(&format!(
-                        "{} on {shown}: backup {}",
+                        "{} on {shown}{origin}: backup {}",
                         backup.name,
                         describe(backup, now)
                     )))?;
@@ -288,6 +315,7 @@ impl DataArgs {
                 steps.push(Step {
                     member: member.clone(),
                     has_all_slots,
+                    from: from.clone(),
                     service,
                     backups: chosen.into_iter().cloned().collect(),
                 });
@@ -354,18 +382,13 @@ impl Step {
             && pairs.any(|(own, theirs)| own.mount.source == theirs.mount.source)
     }
 
-    async fn run(
-        &self,
-        from: &Option<Repository>,
-        jobs: &mut DataJobs<'_>,
-        console: &mut Console,
-    ) -> Result<(), Failure> {
+    async fn run(&self, jobs: &mut DataJobs<'_>, console: &mut Console) -> Result<(), Failure> {
         let (name, shown) = (&self.service.data.name, jobs.name_of(&self.member));
         for backup in &self.backups {
             let job = Job::Restore {
                 service: self.service.clone(),
                 backup: backup.clone(),
-                from: from.clone(),
+                from: self.from.clone(),
             };
             let notes = jobs.require(&self.member, &job).await?.notes;
             let line = [format!("restored {} on {shown}", backup.name)]

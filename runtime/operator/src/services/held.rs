@@ -28,7 +28,11 @@ impl ClusterView {
             });
             let moved = moved.map(|service| &service.name).join(", ");
             let mut report = ConditionReport::new(Some(volume), &Condition::DataLost { owners }, self.wording);
-            if !moved.is_empty() {
+            if !record.predecessors.is_empty() {
+let data = record.predecessors.iter().map(|(service, home)| format!("{service} on {home}")).join(", ");
+report.message.problem = format!("it is new, and lacks the data of {data}, so its node takes no task");
+}
+if !moved.is_empty() {
                 report.message.advice += &format!(". Docker already runs {moved} on other nodes, without that data");
             }
             if self.last_spec().is_some_and(|spec| spec.repository().is_some()) {

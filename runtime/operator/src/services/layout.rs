@@ -56,6 +56,17 @@ pub(crate) fn homes_of<'a>(
 }
 
 impl DataLayout {
+    /// Returns the dead member whose data of a service the new `member` waits for.
+    #[must_use]
+    pub fn predecessor(&self, member: &Address, service: &str) -> Option<&Address> {
+        self.view
+            .state()?
+            .disks
+            .get(member)?
+            .predecessors
+            .get(service)
+    }
+
     /// Returns the definition of a service, if `member` may know it. A worker needs a task of it: any
     /// node can report a volume of that name, and the environment may have passwords.
     #[must_use]

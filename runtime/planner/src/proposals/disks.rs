@@ -6,6 +6,7 @@ use kit_model::{
 
 use crate::builder::PlanBuilder;
 use crate::facts::Facts;
+use crate::proposals::successors::{forget_returned, record_of_successor};
 
 /// Space for the names in all records, in bytes, including the other fields of those records.
 const NAME_BYTES: usize = 2 << 10;
@@ -65,6 +66,11 @@ pub(crate) fn record_disks(plan: &mut PlanBuilder<'_>) {
         }
         plan.state_mut().disks.insert(volume.address, record);
     }
+    // The successor of a removed member needs its record, and the tasks.
+    let is_removed = |volume: &Address| facts.spec.volume(volume).is_none();
+    if facts.state.disks.keys().any(is_removed) && facts.services().is_err() {
+        return;
+    }
     // The removal of a member can be taken back.
     plan.state_mut().disks.retain(|volume, _| {
         let member = volume.owner().unwrap_or_else(|| volume.clone());
@@ -79,6 +85,11 @@ fn next_record(plan: &PlanBuilder<'_>, volume: &VolumeSpec<'_>) -> Option<DiskRe
     let (facts, member) = (plan.facts, &volume.member.address);
     let (data, former) = (facts.data(), plan.next_state.disks.get(&volume.address));
     let nodes = &facts.observed.member(member).nodes;
+    let is_new = former.is_none() && !data.has_run(member, facts.state);
+    let inherited = (is_new && volume.address == *member)
+        .then(|| record_of_successor(plan, member))
+        .flatten();
+    let former = former.or(inherited.as_ref());
     let is_needed = plan.operation(member).is_some()
         || former.is_some_and(|record| record.is_lost)
         || data.is_replaced(volume, &plan.next_state);
@@ -88,7 +99,7 @@ fn next_record(plan: &PlanBuilder<'_>, volume: &VolumeSpec<'_>) -> Option<DiskRe
         return None;
     }
     let has_no_data = matches!(&facts.swarm.workload, Workload::Services(all) if all.iter().all(|service| service.data.is_empty()));
-    if former.is_none() && !data.has_run(member, facts.state) {
+    if former.is_none() && is_new {
         return None;
     }
     let is_read = facts.services().is_ok();
@@ -96,6 +107,7 @@ fn next_record(plan: &PlanBuilder<'_>, volume: &VolumeSpec<'_>) -> Option<DiskRe
         return None;
     }
     let mut record = former.cloned().unwrap_or_default();
+    forget_returned(facts, &mut record);
     if !record.is_lost {
         record
             .new_nodes
@@ -115,6 +127,7 @@ fn next_record(plan: &PlanBuilder<'_>, volume: &VolumeSpec<'_>) -> Option<DiskRe
         let used: usize = others.map(|(_, other)| name_bytes(other)).sum();
         if name_bytes(&record) > NAME_BYTES.saturating_sub(used) {
             record.owners = DataOwners::TooMany;
+            record.predecessors.clear();
         }
     }
     record.is_lost |= record.may_have_data() && gets_other_disk(plan, volume);
@@ -126,7 +139,13 @@ fn next_record(plan: &PlanBuilder<'_>, volume: &VolumeSpec<'_>) -> Option<DiskRe
 fn name_bytes(record: &DiskRecord) -> usize {
     match &record.owners {
         DataOwners::Named(names) if !names.is_empty() => {
-            RECORD_BYTES + names.iter().map(|name| name.len() + 3).sum::<usize>()
+            let predecessors = record
+                .predecessors
+                .iter()
+                .map(|(name, home)| name.len() + home.as_str().len() + 6);
+            RECORD_BYTES
+                + predecessors.sum::<usize>()
+                + names.iter().map(|name| name.len() + 3).sum::<usize>()
         }
         _ => 0,
     }

@@ -565,6 +565,11 @@ impl TestCluster {
                     group.members.push(address);
                     group.count += 1;
                 }
+                if has("without-s1") {
+                    let group = made.groups.get_mut("db").expect("a database");
+                    made.members.remove(&group.members.remove(0));
+                    group.count -= 1;
+                }
                 if has("data-volume") {
                     set_field(
                         &mut made,
@@ -1138,6 +1143,10 @@ impl TestCluster {
                         words[2].split(',').map(str::to_owned).collect(),
                     ),
                     is_lost: has("lost"),
+                    predecessors: after("from")
+                        .map(|home| (words[2].to_owned(), home.into()))
+                        .into_iter()
+                        .collect(),
                     decided: after("decided").map(str::to_owned).into_iter().collect(),
                     ..Default::default()
                 };
