@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::contents::limit_size;
-use crate::{Mount, NodeId, Repository, RevisionId, Timestamp, plain_text};
+use crate::{Mount, NodeId, Repository, RevisionId, SwarmService, Timestamp, plain_text};
 
 /// Label of a service that chooses how its data is copied, and the prefix of related labels.
 pub const BACKUP_LABEL: &str = "kit.backup";
@@ -87,6 +87,58 @@ pub struct ServiceStop {
     pub replicas: Option<u32>,
     /// True if the data may be half replaced, so that the stop outlasts [`STOP_LEASE`].
     pub is_locked: bool,
+    /// Stops of a global service on other nodes, which are down or take too long, each with its
+    /// `is_locked`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub others: BTreeMap<NodeId, bool>,
+}
+
+impl ServiceStop {
+    /// Returns the nodes of all stops, each with its `is_locked`.
+    pub fn nodes(&self) -> impl Iterator<Item = (&NodeId, bool)> {
+        let others = self
+            .others
+            .iter()
+            .map(|(node, is_locked)| (node, *is_locked));
+        others.chain([(&self.node, self.is_locked)])
+    }
+
+    /// Returns the stops whose node `remains`.
+    #[must_use]
+    pub fn only(&self, remains: impl Fn(&NodeId) -> bool) -> Option<Self> {
+        let nodes = self.nodes().filter(|(node, _)| remains(node));
+        Self::of(
+            nodes
+                .map(|(node, is_locked)| (node.clone(), is_locked))
+                .collect(),
+            self.replicas,
+        )
+    }
+
+    /// Returns the stops of these nodes, each with its `is_locked`.
+    #[must_use]
+    pub fn of(mut nodes: BTreeMap<NodeId, bool>, replicas: Option<u32>) -> Option<Self> {
+        let (node, is_locked) = nodes.pop_first()?;
+        Some(Self {
+            node,
+            replicas,
+            is_locked,
+            others: nodes,
+        })
+    }
+}
+
+impl SwarmService {
+    /// Returns the nodes on which Kit has stopped it, each with [`ServiceStop::is_locked`].
+    pub fn stopped_nodes(&self) -> impl Iterator<Item = (&NodeId, bool)> {
+        self.stop.iter().flat_map(ServiceStop::nodes)
+    }
+
+    /// True if Kit has stopped it for `node`.
+    #[must_use]
+    pub fn is_stopped_on(&self, node: &NodeId) -> bool {
+        self.stopped_nodes().any(|(stopped, _)| stopped == node)
+    }
 }
 
 /// Request of a node about a [`ServiceStop`]. Each can be repeated.

@@ -57,11 +57,11 @@ fn apply(spec: &mut Value, former: Option<&ServiceStop>, next: Option<&ServiceSt
         if let Some(own) = stop.replicas {
             spec["Mode"]["Replicated"]["Replicas"] = json!(if begins { 0 } else { own });
         } else {
-            let constraint = json!(stop_constraint(&stop.node));
+            let own = Vec::from_iter(stop.nodes().map(|(node, _)| json!(stop_constraint(node))));
             let list = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
             let mut constraints = list.as_array().cloned().unwrap_or_default();
-            constraints.retain(|other| *other != constraint);
-            constraints.extend(begins.then_some(constraint));
+            constraints.retain(|other| !own.contains(other));
+            constraints.extend(own.into_iter().filter(|_| begins));
             *list = constraints.into();
         }
     }
@@ -88,6 +88,11 @@ mod tests {
                 node: "n1".into(),
                 replicas,
                 is_locked: false,
+                others: replicas
+                    .is_none()
+                    .then(|| ("n2".into(), true))
+                    .into_iter()
+                    .collect(),
             };
             let mut spec = own.clone();
             apply(&mut spec, None, Some(&stop));

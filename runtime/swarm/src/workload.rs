@@ -100,9 +100,11 @@ fn service_of(
     let mut own = placement.constraints.unwrap_or_default();
     let stop = labels.get(STOP_LABEL).and_then(|label| parse_stop(label));
     // A person may have ended the stop, and left its label.
-    let stop = stop.filter(|stop| match stop.replicas {
-        Some(_) => mode == ServiceMode::Replicated(0),
-        None => own.contains(&stop_constraint(&stop.node)),
+    let stop = stop.and_then(|stop| {
+        stop.only(|node| match stop.replicas {
+            Some(_) => mode == ServiceMode::Replicated(0),
+            None => own.contains(&stop_constraint(node)),
+        })
     });
     own.retain(|text| {
         !leaving
@@ -147,7 +149,11 @@ fn service_of(
     let used_nodes: BTreeSet<NodeId> = started
         .filter_map(|task| task.node_id.clone().map(NodeId::new))
         // Docker deletes the tasks of a service with zero replicas.
-        .chain(stop.iter().map(|stop| stop.node.clone()))
+        .chain(
+            stop.iter()
+                .flat_map(kit_model::ServiceStop::nodes)
+                .map(|(node, _)| node.clone()),
+        )
         .collect();
     let own_max = pin
         .as_ref()

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::JoinService;
+use super::stop_turns::StopTurns;
 
 /// Minimum interval between the lists of all tasks that members cause.
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
@@ -29,8 +30,9 @@ pub(super) struct DataRequests {
     manager: Arc<ManagerEngine>,
     /// The last observation, with its start. It is locked during the next one.
     seen: tokio::sync::Mutex<Option<(Instant, Arc<Seen>)>>,
-    /// Start of the lease of each stopped service.
-    leases: Mutex<BTreeMap<String, Instant>>,
+    /// Start of the lease of each stop, by service and node.
+    leases: Mutex<BTreeMap<(String, NodeId), Instant>>,
+    turns: Mutex<StopTurns>,
 }
 
 struct Seen {
@@ -110,7 +112,30 @@ impl DataRequests {
             manager,
             seen: Default::default(),
             leases: Mutex::default(),
+            turns: Mutex::default(),
         }
+    }
+
+    /// True if the lease of a stop has expired. It runs only while the stop could end.
+    fn is_abandoned(
+        &self,
+        seen: &Seen,
+        service: &SwarmService,
+        node: &NodeId,
+        is_locked: bool,
+    ) -> bool {
+        let (mut leases, key) = (self.leases.lock(), (service.name.clone(), node.clone()));
+        // Only the label says that a dead node had the data, which a hold must know.
+        let is_down = seen
+            .swarm
+            .node(node)
+            .is_some_and(|node| node.state == NodeState::Down);
+
+        if is_locked || is_down || is_restoring(&seen.state) {
+            leases.remove(&key);
+            return false;
+        }
+        leases.entry(key).or_insert_with(Instant::now).elapsed() >= STOP_LEASE
     }
 
     async fn order(
@@ -187,11 +212,28 @@ impl JoinService {
             let fits_elsewhere = seen.swarm.nodes.iter().any(|other| {
                 other.id != node.id && service.fits(other) && !is_always_drained(other, &seen.spec)
             });
-            let next = next_stop(service, node, fits_elsewhere, step)?;
-            if next.as_ref().is_some_and(|stop| stop.node == node.id) {
+            let must_wait =
+                data.turns
+                    .lock()
+                    .must_wait(service, sender, &seen.swarm, Instant::now());
+            let next = next_stop(
+                service,
+                node,
+                Others {
+                    fits_elsewhere,
+                    must_wait,
+                },
+                step,
+            )?;
+            let is_stopped = next
+                .iter()
+                .flat_map(ServiceStop::nodes)
+                .any(|(node, _)| node == sender);
+            if is_stopped {
+                data.turns.lock().end_wait(service, sender);
                 data.leases
                     .lock()
-                    .insert(service.name.clone(), Instant::now());
+                    .insert((service.name.clone(), sender.clone()), Instant::now());
             }
             if next != service.stop {
                 data.manager
@@ -200,10 +242,10 @@ impl JoinService {
                     .await
                     .map_err(unavailable)?;
             }
-            if next.is_some() != service.stop.is_some() {
-                let what = match next {
-                    Some(_) => format!("stopping service {} for a copy of its data", service.name),
-                    None => format!("starting service {} again", service.name),
+            if is_stopped != service.is_stopped_on(sender) {
+                let what = match is_stopped {
+                    true => format!("stopping service {} for a copy of its data", service.name),
+                    false => format!("starting service {} again", service.name),
                 };
                 self.emit(Level::Info, "backup", Some(member), what);
             }
@@ -269,7 +311,9 @@ impl JoinService {
                     .unwrap_or_default(),
                 _ => Vec::new(),
             };
-            data.leases.lock().retain(|name, _| labelled.contains(name));
+            data.leases
+                .lock()
+                .retain(|(name, _), _| labelled.contains(name));
             if labelled.is_empty() {
                 continue;
             }
@@ -285,22 +329,21 @@ impl JoinService {
                     }
                     continue;
                 };
-                // Only the label says that a dead node had the data, which a hold must know.
-                let is_down = seen
-                    .swarm
-                    .node(&stop.node)
-                    .is_some_and(|node| node.state == NodeState::Down);
-                if stop.is_locked || is_down || is_restoring(&seen.state) {
-                    data.leases.lock().remove(&service.name);
-                    continue;
-                }
-                let since = *data
-                    .leases
-                    .lock()
-                    .entry(service.name.clone())
-                    .or_insert_with(Instant::now);
-                if since.elapsed() >= STOP_LEASE
-                    && data.manager.engine().set_stop(service, None).await.is_ok()
+                let abandoned = Vec::from_iter(
+                    stop.nodes()
+                        .filter(|(node, is_locked)| {
+                            data.is_abandoned(&seen, service, node, *is_locked)
+                        })
+                        .map(|(node, _)| node),
+                );
+                let rest = stop.only(|node| !abandoned.contains(&node));
+                if !abandoned.is_empty()
+                    && data
+                        .manager
+                        .engine()
+                        .set_stop(service, rest.as_ref())
+                        .await
+                        .is_ok()
                 {
                     let what = format!(
                         "starting service {} again: its node has abandoned the copy of its data",
@@ -333,7 +376,7 @@ fn ordered(service: &SwarmService, data: &DataService, node: &Node) -> Option<Da
     let is_stopped = service
         .stop
         .as_ref()
-        .is_some_and(|stop| stop.node == node.id || stop.replicas.is_some());
+        .is_some_and(|stop| service.is_stopped_on(&node.id) || stop.replicas.is_some());
     if service.data.is_empty() || service.skips_backup || is_stopped {
         return None;
     }
@@ -351,27 +394,42 @@ fn ordered(service: &SwarmService, data: &DataService, node: &Node) -> Option<Da
     })
 }
 
+/// What the rest of the cluster means for the stop of a service on one node.
+#[derive(Clone, Copy)]
+struct Others {
+    fits_elsewhere: bool,
+    /// True if a new stop has to wait for its turn.
+    must_wait: bool,
+}
+
 /// Returns the stop that a service has after a step of `node`.
 fn next_stop(
     service: &SwarmService,
     node: &Node,
-    fits_elsewhere: bool,
+    others: Others,
     step: StopStep,
 ) -> Result<Option<ServiceStop>, Refusal> {
     let unchanged = Ok(service.stop.clone());
     // The member may have joined as a new node since it stopped the service.
-    let is_only_home = !fits_elsewhere && service.fits(node);
-    let is_own =
-        |stop: &ServiceStop| stop.node == node.id || (stop.replicas.is_some() && is_only_home);
-    if let Some(mut stop) = service.stop.clone().filter(is_own) {
-        stop.node = node.id.clone();
-        stop.is_locked |= step == StopStep::Lock;
-        return match step {
-            StopStep::Ask => unchanged,
-            StopStep::Finish => Ok(None),
-            StopStep::Cancel if !stop.is_locked => Ok(None),
-            _ => Ok(Some(stop)),
-        };
+    let is_only_home = !others.fits_elsewhere && service.fits(node);
+    let replicas = service.stop.as_ref().and_then(|stop| stop.replicas);
+    let owner = |stopped: &NodeId| match replicas {
+        Some(_) if is_only_home => node.id.clone(),
+        _ => stopped.clone(),
+    };
+    let mut nodes = BTreeMap::from_iter(
+        service
+            .stopped_nodes()
+            .map(|(node, is_locked)| (owner(node), is_locked)),
+    );
+    if let Some(is_locked) = nodes.remove(&node.id) {
+        match step {
+            StopStep::Ask => return unchanged,
+            StopStep::Finish => {}
+            StopStep::Cancel if !is_locked => {}
+            _ => _ = nodes.insert(node.id.clone(), is_locked || step == StopStep::Lock),
+        }
+        return Ok(ServiceStop::of(nodes, replicas));
     }
     let is_idle = service.stop.is_none()
         && matches!(service.mode, ServiceMode::Replicated(0) | ServiceMode::Job);
@@ -380,13 +438,10 @@ fn next_stop(
     let is_changing = service.is_updating
         || service.pin.is_some()
         || service.leaving.is_some()
-        || service.stop.is_some();
+        || replicas.is_some()
+        || others.must_wait;
     let has_task = |state| service.tasks.iter().any(|task| task.state == state);
-    // All members of a global service are due together.
-    let starts_elsewhere = service
-        .tasks
-        .iter()
-        .any(|task| task.state == TaskState::Starting && task.node.as_ref() != Some(&node.id));
+
     let is_per_slot = service
         .data
         .iter()
@@ -400,17 +455,14 @@ fn next_stop(
         _ if service.hazard == Some(DrainHazard::PausedUpdate) && has_task(TaskState::Running) => {
             return Err(Refusal::PausedUpdate);
         }
-        (_, ServiceMode::Global) if starts_elsewhere => return Err(Refusal::Changing),
+
         (_, ServiceMode::Global) => None,
         _ if !is_only_home => return Err(Refusal::FitsElsewhere),
         _ if is_per_slot => return Err(Refusal::DataPerSlot),
         (_, ServiceMode::Replicated(replicas)) => Some(replicas),
     };
-    Ok((step == StopStep::Begin).then(|| ServiceStop {
-        node: node.id.clone(),
-        replicas,
-        is_locked: false,
-    }))
+    nodes.extend((step == StopStep::Begin).then(|| (node.id.clone(), false)));
+    Ok(ServiceStop::of(nodes, replicas))
 }
 
 #[cfg(test)]
@@ -418,6 +470,22 @@ mod tests {
     use kit_model::{LocalData, Task};
 
     use super::*;
+
+    const ALONE: Others = Others {
+        fits_elsewhere: false,
+        must_wait: false,
+    };
+    const SHARED: Others = Others {
+        fits_elsewhere: true,
+        ..ALONE
+    };
+
+    fn swarm() -> SwarmView {
+        SwarmView {
+            nodes: vec![node("home"), node("other")],
+            ..SwarmView::default()
+        }
+    }
 
     fn node(id: &str) -> Node {
         let node = serde_json::json!({
@@ -445,7 +513,7 @@ mod tests {
     fn after(steps: &[StopStep]) -> SwarmService {
         let mut service = database();
         for step in steps {
-            service.stop = next_stop(&service, &node("home"), false, *step).unwrap();
+            service.stop = next_stop(&service, &node("home"), ALONE, *step).unwrap();
         }
         service
     }
@@ -463,11 +531,11 @@ mod tests {
     fn other_node_neither_stops_nor_starts_nor_sees_a_service() {
         let (other, stopped) = (node("other"), after(&[StopStep::Begin]));
         assert_eq!(
-            next_stop(&database(), &other, true, StopStep::Begin),
+            next_stop(&database(), &other, SHARED, StopStep::Begin),
             Ok(None)
         );
         assert_eq!(
-            next_stop(&stopped, &other, true, StopStep::Finish),
+            next_stop(&stopped, &other, SHARED, StopStep::Finish),
             Ok(stopped.stop)
         );
         assert_eq!(ordered(&database(), &DataService::default(), &other), None);
@@ -475,7 +543,7 @@ mod tests {
 
     #[test]
     fn service_that_could_return_elsewhere_is_not_stopped() {
-        let next = next_stop(&database(), &node("home"), true, StopStep::Begin);
+        let next = next_stop(&database(), &node("home"), SHARED, StopStep::Begin);
         assert_eq!(next, Err(Refusal::FitsElsewhere));
     }
 
@@ -486,7 +554,7 @@ mod tests {
             ..database()
         };
         assert_eq!(
-            next_stop(&service, &node("home"), false, StopStep::Begin),
+            next_stop(&service, &node("home"), ALONE, StopStep::Begin),
             Err(Refusal::PausedUpdate)
         );
     }
@@ -502,15 +570,25 @@ mod tests {
             state: TaskState::Starting,
             ..service.tasks[0].clone()
         });
+        let must_wait =
+            StopTurns::default().must_wait(&service, &"home".into(), &swarm(), Instant::now());
         assert_eq!(
-            next_stop(&service, &node("home"), true, StopStep::Begin),
+            next_stop(
+                &service,
+                &node("home"),
+                Others {
+                    must_wait,
+                    ..SHARED
+                },
+                StopStep::Begin
+            ),
             Err(Refusal::Changing)
         );
     }
 
     #[test]
     fn renewal_fails_after_a_deployment() {
-        let next = next_stop(&database(), &node("home"), false, StopStep::Renew);
+        let next = next_stop(&database(), &node("home"), ALONE, StopStep::Renew);
         assert_eq!(next, Err(Refusal::Ended));
     }
 
@@ -519,5 +597,44 @@ mod tests {
         let copies = |service| ordered(&service, &DataService::default(), &node("home")).is_some();
         assert!(copies(database()));
         assert!(!copies(after(&[StopStep::Begin, StopStep::Lock])));
+    }
+
+    fn locked_on_other_node() -> SwarmService {
+        SwarmService {
+            mode: ServiceMode::Global,
+            stop: ServiceStop::of([("other".into(), true)].into(), None),
+            ..database()
+        }
+    }
+
+    #[test]
+    fn stolen_node_delays_other_stops_for_half_an_hour_and_a_dead_one_not_at_all() {
+        let (service, home, begun) = (locked_on_other_node(), "home".into(), Instant::now());
+        let (mut turns, mut swarm) = (StopTurns::default(), swarm());
+        let waits = [0, 29, 30].map(|minutes| {
+            turns.must_wait(
+                &service,
+                &home,
+                &swarm,
+                begun + Duration::from_mins(minutes),
+            )
+        });
+        assert_eq!(waits, [true, true, false]);
+        swarm.nodes[1].state = NodeState::Down;
+        assert!(!StopTurns::default().must_wait(&service, &home, &swarm, begun));
+    }
+
+    #[test]
+    fn second_stop_of_a_global_service_leaves_the_first_as_it_is() {
+        let mut service = locked_on_other_node();
+        for (step, stops) in [
+            (StopStep::Ask, 1),
+            (StopStep::Begin, 2),
+            (StopStep::Finish, 1),
+        ] {
+            service.stop = next_stop(&service, &node("home"), SHARED, step).unwrap();
+            assert_eq!(service.stopped_nodes().count(), stops);
+        }
+        assert_eq!(service.stop, locked_on_other_node().stop);
     }
 }

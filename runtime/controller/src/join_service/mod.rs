@@ -9,6 +9,7 @@ mod error;
 mod listed_nodes;
 mod peer_events;
 mod refusals;
+mod stop_turns;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};

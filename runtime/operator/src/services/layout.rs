@@ -39,7 +39,7 @@ pub(crate) fn homes_of<'a>(
     let mut ids = BTreeSet::new();
     if !service.data.is_empty() {
         ids.extend(service.task_nodes());
-        ids.extend(service.stop.iter().map(|stop| &stop.node));
+        ids.extend(service.stopped_nodes().map(|(node, _)| node));
         ids.extend(service.pin.iter().flat_map(|pin| pin.nodes.values()));
     }
     let is_home = move |node: &&Node| match ids.is_empty() {
@@ -82,7 +82,7 @@ impl DataLayout {
                 .tasks
                 .iter()
                 .any(|task| task.node.as_ref() == Some(&node.id))
-                || service.stop.iter().any(|stop| stop.node == node.id)
+                || service.is_stopped_on(&node.id)
         };
         let may_know =
             self.spec.is_in_manager_group(member) || swarm.nodes_of(member).any(has_task);

@@ -5,7 +5,8 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use kit_controller::PublishedMonitor;
 use kit_model::{
-    Address, BackupFacts, BackupSummary, SwarmService, Timestamp, short_duration, short_size,
+    Address, BackupFacts, BackupSummary, SwarmService, SwarmView, Timestamp, short_duration,
+    short_size,
 };
 use kit_system::codes::{DATA_NOT_RESTORED, NO_GOOD_BACKUP};
 use serde::Serialize;
@@ -170,7 +171,7 @@ impl Report {
                 .find_map(|node| monitor.backups_of(&node.id))
         };
         for service in swarm.workload.services() {
-            self.check_stop(service);
+            self.check_stop(service, swarm);
             let lost = state.disks.iter().filter(|(_, record)| {
                 record.is_lost
                     && record
@@ -239,16 +240,18 @@ impl Report {
         self.backups.push(backup);
     }
 
-    fn check_stop(&mut self, service: &SwarmService) {
+    fn check_stop(&mut self, service: &SwarmService, swarm: &SwarmView) {
         let name = &service.name;
-        match &service.stop {
-            Some(stop) if stop.is_locked => {
+        match service.stopped_nodes().max_by_key(|(_, is_locked)| *is_locked) {
+            Some((node, true)) => {
+                let member = swarm.node(node).and_then(|node| node.address.as_ref());
+                let on = member.iter().map(|it| format!(" --on {it}")).join("");
                 let message =
                     "a restore of its data is not finished, so it stays stopped; repeat that restore with the same options".to_owned();
                 let condition = ConditionReport::urgent(
                     DATA_NOT_RESTORED,
                     message,
-                    Some(format!("kitc restore {name}")),
+                    Some(format!("kitc restore {name}{on}")),
                 );
                 self.conditions.push(ConditionReport {
                     address: Some(service.address()),

@@ -91,10 +91,10 @@ fn homes_of<'a>(facts: &'a Facts<'_>, service: &'a SwarmService) -> impl Iterato
 fn takes_over(facts: &Facts<'_>, service: &SwarmService, home: &Address, member: &Address) -> bool {
     let is_removed = !facts.spec.contains(home);
     // A node that no longer fits has only an earlier copy.
-    let is_dead_home = facts
-        .swarm
-        .nodes_of(home)
-        .all(|node| node.state == NodeState::Down && service.fits_with(&node.id, &node.labels));
+    let is_dead_home = facts.swarm.nodes_of(home).all(|node| {
+        node.state == NodeState::Down
+            && (service.fits_with(&node.id, &node.labels) || service.is_stopped_on(&node.id))
+    });
     let has_spare_task = match service.mode {
         ServiceMode::Replicated(1..) => {
             lacks_placed_tasks(service) && (is_removed || service.pin.is_none())
