@@ -1,5 +1,5 @@
 //! Backups of the services' data: what the leader orders, and what a member reports. The planner
-//! uses none of it.
+//! uses only the stops.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

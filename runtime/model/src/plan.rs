@@ -536,6 +536,8 @@ pub enum Condition {
     NotServing { why: String },
     #[display("waiting for the rollout of service {service}")]
     RolloutRunning { service: String },
+    #[display("waiting for service {service}, which is stopped for a copy of its data")]
+    ServiceStopped { service: String },
     /// The leader keeps its leadership while a task starts or a service updates.
     #[display("the Swarm leader waits until service {service} has {}, because an election would harm it", match is_updating {
         true => "finished its rollout",
@@ -718,6 +720,7 @@ impl Condition {
             | Self::MovingTasks { .. }
             | Self::PinningService { .. }
             | Self::RolloutRunning { .. }
+            | Self::ServiceStopped { .. }
             | Self::ElectionUnsafe { .. }
             | Self::WatchingTasks { .. }
             | Self::RestoringService { .. } => ("KIT7091", Routine),

@@ -31,6 +31,7 @@ mod groups;
 mod scaling;
 mod service_edits;
 mod services;
+mod stops;
 mod traffic;
 mod voters;
 
@@ -267,6 +268,7 @@ impl<'s> Gate<'_, 's> {
             services_have_room:  Begin | Drain | Evict,         Update | Removal,
             services_survive:    Begin | Drain | Evict,         Update | Removal,
             rollouts_are_over:   Begin | Drain | Evict,         Update | Removal,
+            stops_are_over:      Begin | Drain | Settings | Evict, Update | Removal,
             standby_is_known:    Begin | Withdraw | Drain | Terminate | HandOver | Evict, Update | Removal,
             traffic_has_left:    Drain | Terminate | HandOver | Evict, Update | Removal,
             demotion_has_room:   Demote,                        Removal,

@@ -436,6 +436,9 @@ impl ReconcileState {
                 self.timers
                     .confirm(Timer::Placed, &service.name, (!lacks_room).into(), now);
             }
+            if service.stop.is_some() {
+                self.timers.confirm(Timer::Stopped, &service.name, 0, now);
+            }
             if has(service, TaskState::Starting) {
                 self.timers.confirm(Timer::Starting, &service.name, 0, now);
             } else {

@@ -53,7 +53,7 @@ enum Refusal {
     #[error("the Swarm has no such service with data")]
     NoService,
     #[error(
-        "Kit cannot stop it while it is deployed, moved, or stopped or starting on another node"
+        "Kit cannot stop it while one of its nodes changes, or while it is deployed, moved, or stopped or starting on another node"
     )]
     Changing,
     #[error(
@@ -215,7 +215,10 @@ impl JoinService {
             let must_wait =
                 data.turns
                     .lock()
-                    .must_wait(service, sender, &seen.swarm, Instant::now());
+                    .must_wait(service, sender, &seen.swarm, Instant::now())
+                    || has_operation(service, &seen.swarm, |member| {
+                        seen.state.intent(member).is_some()
+                    });
             let next = next_stop(
                 service,
                 node,
@@ -362,6 +365,23 @@ fn is_restoring(state: &ClusterState) -> bool {
 
 fn recorded_member(node: &Node) -> Option<Address> {
     node.labels.get(MEMBER_LABEL).map(Address::new)
+}
+
+/// True if Kit changes a working node that `service` uses. The gate has admitted that with the task
+/// running, and its rule `stops_are_over` covers the opposite order.
+fn has_operation(
+    service: &SwarmService,
+    swarm: &SwarmView,
+    is_changing: impl Fn(&Address) -> bool,
+) -> bool {
+    let nodes = swarm
+        .nodes
+        .iter()
+        .filter(|node| node.is_ready() && service.fits(node));
+    let mut members = nodes.filter_map(|node| {
+        recorded_member(node).or_else(|| Some(node.claim.as_ref()?.address.clone()))
+    });
+    members.any(|member| is_changing(&member))
 }
 
 /// True if the file keeps a node drained. Any other drain may end during a stop.
@@ -636,5 +656,18 @@ mod tests {
             assert_eq!(service.stopped_nodes().count(), stops);
         }
         assert_eq!(service.stop, locked_on_other_node().stop);
+    }
+
+    #[test]
+    fn stop_waits_only_for_operations_on_nodes_of_its_service() {
+        let mut swarm = swarm();
+        for node in &mut swarm.nodes {
+            Arc::make_mut(&mut node.labels)
+                .insert(MEMBER_LABEL.to_owned(), format!("db.{}", node.id));
+        }
+        let waits = |changing: &str| {
+            has_operation(&database(), &swarm, |member| member.as_str() == changing)
+        };
+        assert_eq!(["db.home", "db.other"].map(waits), [true, false]);
     }
 }

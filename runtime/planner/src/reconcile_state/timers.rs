@@ -41,6 +41,8 @@ pub(crate) enum Timer {
     Emptied,
     /// A service has a task that is starting.
     Starting,
+    /// A service is stopped for a copy of its data.
+    Stopped,
     /// A service has no task that is starting. The level rises with each failed task, and with each
     /// node that may get a task.
     Running,

@@ -474,6 +474,9 @@ impl TestCluster {
                 "start-first" => service.order_label = Some(START_FIRST.to_owned()),
                 "leaving" => drop(service.leaving.get_or_insert_default().insert(node())),
                 "updating" => service.is_updating = true,
+                "stopped-for" => {
+                    service.stop = kit_model::ServiceStop::of([(node(), false)].into(), Some(1))
+                }
                 "max-attempts" => service.hazard = Some(DrainHazard::RestartLimit),
                 other => panic!("unknown word \"{other}\" of a service"),
             }
