@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use kit_model::{BackupOrder, BackupSummary, Consistency, DataService, Repository, Timestamp};
-use serde_json::json;
 use tokio::time::timeout;
 
 use crate::catalog::service_and_slot;
@@ -105,11 +104,7 @@ impl<'a> Round<'a> {
                     .unwrap_or_default(),
                 true => tasks_of(service, &containers).into_keys().collect(),
             };
-            let settings = kit_graph::sha256_hex(
-                json!([service.labels, service.mounts, service.files])
-                    .to_string()
-                    .as_bytes(),
-            );
+
             for name in &names {
                 // The attempt reports an error.
                 let places = Places::find(engine, service, name, false).await.ok();
@@ -119,11 +114,9 @@ impl<'a> Round<'a> {
                         .iter()
                         .any(|it| !service.is_idle || it.path.exists())
                 }) {
-                    // The order for an idle service lacks its labels, which is no change of them.
-                    let known = self.ledger.settings_of(name).filter(|_| service.is_idle);
                     self.sources.push(Source {
                         name: name.clone(),
-                        settings: known.unwrap_or(&settings).clone(),
+                        settings: self.ledger.settings_of(name, service),
                         service: Some(service),
                     });
                 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use kit_model::{BackupFacts, Consistency, DataFacts, RevisionId, Timestamp};
+use kit_model::{BackupFacts, Consistency, DataFacts, DataService, RevisionId, Timestamp};
 use kit_system::atomic_file;
 use serde::{Deserialize, Serialize};
 
@@ -154,15 +154,14 @@ impl Ledger {
             .collect();
     }
 
-    /// Returns the settings of the newest backup of `name`.
-    pub(crate) fn settings_of(&self, name: &str) -> Option<&String> {
-        Some(
-            &self
-                .newest
-                .iter()
-                .find(|backup| backup.name == name)?
-                .settings,
-        )
+    /// Returns the hash of the settings for a backup of `name`. The order for an idle service lacks
+    /// its labels, which is no change of them.
+    pub(crate) fn settings_of(&self, name: &str, service: &DataService) -> String {
+        let settings = serde_json::json!([service.labels, service.mounts, service.files]);
+        match self.newest.iter().find(|backup| backup.name == name) {
+            Some(last) if service.is_idle => last.settings.clone(),
+            _ => kit_graph::sha256_hex(settings.to_string().as_bytes()),
+        }
     }
 
     pub(crate) fn is_due(
@@ -261,5 +260,21 @@ mod tests {
             is_due
         });
         assert_eq!(attempts.collect_vec(), [0, 1, 3, 7, 15, 31]);
+    }
+
+    #[test]
+    fn end_of_a_job_makes_no_backup_due() {
+        let ledger = Ledger {
+            newest: vec![backup(0)],
+            ..Ledger::default()
+        };
+        let is_due = |is_idle| {
+            let service = DataService {
+                is_idle,
+                ..DataService::default()
+            };
+            ledger.is_due("db", &ledger.settings_of("db", &service), DAY, minute(5))
+        };
+        assert_eq!([true, false].map(is_due), [false, true]);
     }
 }

@@ -190,29 +190,21 @@ impl DataArgs {
             };
             return Ok([(member, services.clone())].into());
         }
-        let having = |all: &Wanted| {
-            all.iter()
-                .filter(|(_, it)| it.contains(name))
-                .map(|(member, _)| member.clone())
-                .collect_vec()
+        let members = match &self.on {
+            Some(member) => Ok(vec![member_of(member)?]),
+            None => default_members(name, &layout.lost, &layout.homes, self.from.is_some()),
         };
-        let members = match (&self.on, having(&layout.lost)) {
-            (Some(member), _) => vec![member_of(member)?],
-            (None, held) if held.is_empty() => having(&layout.homes),
-            (None, held) => held,
-        };
-        let replaces_data = self.from.is_some() || having(&layout.lost).is_empty();
-        if members.len() > 1 && replaces_data {
-            let names = members
+        let members = members.map_err(|several| {
+            let names = several
                 .iter()
                 .map(|member| member.current(&layout.spec.moves))
                 .join(", ");
-            return Err(Failure::new(
+            Failure::new(
                 DATA_NOT_RESTORED,
                 format!("{name} has data on {names}; nothing was changed"),
             )
-            .with_help("choose one of them with --on"));
-        }
+            .with_help("choose one of them with --on")
+        })?;
         if members.is_empty() {
             return Err(no_such_service(name).with_help(
                 "`kitc status` lists the services with data, and --on chooses another member",
@@ -305,13 +297,8 @@ impl DataArgs {
                         ));
                     }
                 }
-                let mut own = listed
-                    .backups
-                    .iter()
-                    .filter(|backup| backup.service() == name);
                 let has_all_slots = !matches!(self.at, Some(Choice::Id(_)))
-                    || chosen[0].name == *name
-                    || own.all(|backup| backup.name == chosen[0].name);
+                    || is_only_slot(chosen[0], &listed.backups);
                 steps.push(Step {
                     member: member.clone(),
                     has_all_slots,
@@ -321,12 +308,30 @@ impl DataArgs {
                 });
             }
         }
-        // Of two services that share a volume, the consistent backup must stay, or else the newer one.
-        steps.sort_by_key(|step| {
-            let summary = step.backups[0].summary;
-            (summary.consistency != Consistency::Live, summary.taken_at)
-        });
+        steps.sort_by_key(Step::rank);
         Ok(steps)
+    }
+}
+
+/// Returns the members that have `lost` a service, or else its only home. The error has those among
+/// which a person must choose.
+fn default_members(
+    service: &str,
+    lost: &Wanted,
+    homes: &Wanted,
+    has_one_source: bool,
+) -> Result<Vec<Address>, Vec<Address>> {
+    let having = |all: &Wanted| {
+        let own = all.iter().filter(|(_, names)| names.contains(service));
+        own.map(|(member, _)| member.clone()).collect_vec()
+    };
+    let (members, needs_one) = match having(lost) {
+        held if held.is_empty() => (having(homes), true),
+        held => (held, has_one_source),
+    };
+    match needs_one && members.len() > 1 {
+        true => Err(members),
+        false => Ok(members),
     }
 }
 
@@ -370,7 +375,21 @@ async fn next_members(
     }
 }
 
+/// True if no other slot of its service has a backup.
+fn is_only_slot(chosen: &StoredBackup, all: &[StoredBackup]) -> bool {
+    let mut own = all
+        .iter()
+        .filter(|backup| backup.service() == chosen.service());
+    chosen.name == chosen.service() || own.all(|backup| backup.name == chosen.name)
+}
+
 impl Step {
+    /// Of two services that share a volume, the consistent backup must stay, or else the newer one.
+    fn rank(&self) -> (bool, Timestamp) {
+        let summary = self.backups[0].summary;
+        (summary.consistency != Consistency::Live, summary.taken_at)
+    }
+
     fn shares_data_with(&self, other: &Self) -> bool {
         let mut pairs = self
             .service
@@ -449,5 +468,65 @@ mod tests {
         }
         assert!(matches!(parse_choice("2d"), Ok(Choice::Until(_))));
         assert!(parse_choice("yesterday").is_err());
+    }
+
+    fn backup(name: &str, consistency: Consistency, time: u64) -> StoredBackup {
+        let backup = serde_json::json!({
+            "id": "", "name": name, "number": 1, "taken_wall_ms": time, "consistency": consistency,
+            "bytes": 1, "paths": {}, "origin": "", "settings": "",
+        });
+        serde_json::from_value(backup).unwrap()
+    }
+
+    fn step(volume: &str, consistency: Consistency, time: u64) -> Step {
+        let mut mount = kit_model::DataMount::default();
+        mount.mount.source = volume.to_owned();
+        let data = kit_model::DataService {
+            mounts: vec![mount],
+            ..Default::default()
+        };
+        Step {
+            member: "db.d1".into(),
+            service: ServiceDefinition {
+                data,
+                template: serde_json::Value::Null,
+            },
+            backups: vec![backup("db", consistency, time)],
+            has_all_slots: true,
+            from: None,
+        }
+    }
+
+    #[test]
+    fn one_of_several_slots_is_not_the_whole_service() {
+        let all = ["db.1", "db.2", "queue.1", "db"].map(|name| backup(name, Consistency::Dump, 0));
+        assert_eq!(
+            all.each_ref().map(|chosen| is_only_slot(chosen, &all)),
+            [false, false, true, true]
+        );
+    }
+
+    #[test]
+    fn better_backup_of_a_shared_volume_is_restored_last() {
+        let [live, older, newer] = [
+            (Consistency::Live, 3),
+            (Consistency::Dump, 1),
+            (Consistency::Stopped, 2),
+        ]
+        .map(|(consistency, time)| step("shared", consistency, time));
+        assert!(live.rank() < older.rank() && older.rank() < newer.rank());
+        assert!(live.shares_data_with(&newer));
+        assert!(!live.shares_data_with(&step("other", Consistency::Live, 3)));
+    }
+
+    #[test]
+    fn several_copies_are_restored_together_only_after_their_loss() {
+        let both = Wanted::from(
+            ["db.d1", "db.d2"].map(|member| (member.into(), ["db".to_owned()].into())),
+        );
+        let none = Wanted::new();
+        assert_eq!(default_members("db", &both, &none, false).unwrap().len(), 2);
+        assert!(default_members("db", &none, &both, false).is_err());
+        assert!(default_members("db", &both, &none, true).is_err());
     }
 }

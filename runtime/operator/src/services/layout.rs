@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kit_model::{Address, Node, Role, Spec, SwarmService, SwarmView};
+use kit_model::{Address, Node, NodeId, Role, Spec, SwarmService, SwarmView};
 use kit_planner::RESTORE_PAUSE;
 use kit_swarm::ServiceDefinition;
 
@@ -55,6 +55,12 @@ pub(crate) fn homes_of<'a>(
         .filter_map(|node| Some((node.address.as_ref()?, node)))
 }
 
+/// True if the managers have given `node` a task of `service`.
+fn was_assigned(service: &SwarmService, node: &NodeId) -> bool {
+    let mut tasks = service.tasks.iter();
+    tasks.any(|task| task.node.as_ref() == Some(node)) || service.is_stopped_on(node)
+}
+
 impl DataLayout {
     /// Returns the dead member whose data of a service the new `member` waits for.
     #[must_use]
@@ -77,15 +83,11 @@ impl DataLayout {
             .services()
             .iter()
             .find(|service| service.name == name)?;
-        let has_task = |node: &Node| {
-            service
-                .tasks
-                .iter()
-                .any(|task| task.node.as_ref() == Some(&node.id))
-                || service.is_stopped_on(&node.id)
-        };
-        let may_know =
-            self.spec.is_in_manager_group(member) || swarm.nodes_of(member).any(has_task);
+
+        let may_know = self.spec.is_in_manager_group(member)
+            || swarm
+                .nodes_of(member)
+                .any(|node| was_assigned(service, &node.id));
         self.definitions.get(name).filter(|_| may_know).cloned()
     }
 }
@@ -157,5 +159,25 @@ impl Operator {
             layout.absent.extend((!is_present).then(|| member.clone()));
         }
         Ok(layout)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kit_model::{ServiceMode, ServiceStop};
+
+    use super::*;
+
+    #[test]
+    fn reported_volume_gives_no_right_to_a_definition() {
+        let service = SwarmService {
+            used_nodes: ["home".into(), "stolen".into()].into(),
+            stop: ServiceStop::of([("home".into(), false)].into(), Some(1)),
+            ..SwarmService::new("db", ServiceMode::Replicated(0))
+        };
+        assert_eq!(
+            ["home", "stolen"].map(|node| was_assigned(&service, &node.into())),
+            [true, false]
+        );
     }
 }
