@@ -77,6 +77,8 @@ pub enum Error {
     NotGood(String, String),
     #[error("the backup has data for {0}, where the service mounts no local data now")]
     NoPlace(String),
+    #[error("the backup has nothing for {0}")]
+    LacksMount(String),
     #[error("only one of the backup and the service has a volume for each slot")]
     OtherSlots,
     #[error("another file system is mounted inside of its data, at {0}")]

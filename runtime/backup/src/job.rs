@@ -69,6 +69,8 @@ pub struct Outcome {
     pub backups: Vec<StoredBackup>,
     pub notes: Vec<String>,
     pub failures: Vec<String>,
+    /// Mounts for which a restored backup has no data, by their path in the container.
+    pub lacking: Vec<String>,
     /// The answer to [`Job::RepositoryOf`].
     pub repository: Option<Repository>,
 }
@@ -256,10 +258,9 @@ impl Member<'_> {
                 let store = Store::unlisted(
                     Restic::new(&repository, Some(self.directories), self.progress).await?,
                 );
-                outcome.notes = Restore::new(self, &store, &service, &backup)
-                    .await?
-                    .replace_data()
-                    .await?;
+                let restore = Restore::new(self, &store, &service, &backup).await?;
+                outcome.lacking = restore.lacking();
+                outcome.notes = restore.replace_data().await?;
             }
             job => {
                 let order = self.order_for(&job).await?;

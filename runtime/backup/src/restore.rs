@@ -72,6 +72,19 @@ impl<'a> Restore<'a> {
         })
     }
 
+    /// Returns the mounts that the service has got since the backup. A dump has its only one.
+    pub(crate) fn lacking(&self) -> Vec<String> {
+        let is_dump = self.backup.summary.consistency == Consistency::Dump;
+        let targets = self
+            .places
+            .outermost()
+            .into_iter()
+            .map(|place| place.target.clone());
+        targets
+            .filter(|target| !is_dump && !self.backup.paths.contains_key(target))
+            .collect()
+    }
+
     /// Replaces the data. The service runs until the copy is complete, unless it could reach that
     /// copy. Returns notes for a person.
     pub(crate) async fn replace_data(&self) -> Result<Vec<String>> {
@@ -127,6 +140,9 @@ impl<'a> Restore<'a> {
     /// Restores next to the data, runs the service's check on that copy, and deletes it. Returns
     /// what that proves.
     pub(crate) async fn prove(&self) -> Result<String> {
+        if let Some(target) = self.lacking().pop() {
+            return Err(Error::LacksMount(target));
+        }
         let neighbour = |place: &Place| match place.is_exposed {
             true => self
                 .member

@@ -403,16 +403,18 @@ impl Step {
 
     async fn run(&self, jobs: &mut DataJobs<'_>, console: &mut Console) -> Result<(), Failure> {
         let (name, shown) = (&self.service.data.name, jobs.name_of(&self.member));
+        let mut lacking = BTreeSet::new();
         for backup in &self.backups {
             let job = Job::Restore {
                 service: self.service.clone(),
                 backup: backup.clone(),
                 from: self.from.clone(),
             };
-            let notes = jobs.require(&self.member, &job).await?.notes;
+            let outcome = jobs.require(&self.member, &job).await?;
+            lacking.extend(outcome.lacking);
             let line = [format!("restored {} on {shown}", backup.name)]
                 .into_iter()
-                .chain(notes)
+                .chain(outcome.notes)
                 .join("; ");
             console.print(&printable_line(&line))?;
         }
@@ -422,6 +424,13 @@ impl Step {
             .get(&self.member)
             .is_some_and(|lost| lost.contains(name))
         {
+            if !lacking.is_empty() {
+                let mounts = lacking.iter().join(" and ");
+                let why = format!(
+                    "{shown}: the backup has nothing for {mounts}, so the member still takes no task"
+                );
+                return Err(Failure::new(DATA_NOT_RESTORED, printable_line(&why)));
+            }
             if !self.has_all_slots {
                 console.print(&format!("{name} has other slots, so {shown} still takes no task. Restore those, and run `kitc resume {shown} --restored {name}`"))?;
                 return console.flush();
