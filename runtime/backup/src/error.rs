@@ -77,6 +77,10 @@ pub enum Error {
     NotGood(String, String),
     #[error("the backup has data for {0}, where the service mounts no local data now")]
     NoPlace(String),
+    #[error("{0}; the former data is back in its place")]
+    ExchangeUndone(Box<Self>),
+    #[error("{0}; only a part of the data is replaced, so repeat this restore")]
+    HalfExchanged(Box<Self>),
     #[error("the backup has nothing for {0}")]
     LacksMount(String),
     #[error("only one of the backup and the service has a volume for each slot")]

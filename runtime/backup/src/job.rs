@@ -131,6 +131,7 @@ impl Member<'_> {
         };
         let (mut outcome, mut locks) = (Outcome::default(), None);
         let is_scheduled = matches!(job, Job::Scheduled);
+        let restores = matches!(job, Job::Restore { .. });
         let work = async {
             private_directory::create(&directories.run)?;
             for directory in [&directories.state, &directories.cache] {
@@ -152,7 +153,9 @@ impl Member<'_> {
         };
         if let Some(service) = member.stopped.take() {
             // Otherwise the lease ends it.
-            let _ = cluster.stop(&service, StopStep::Cancel).await;
+            let _ = cluster
+                .stop(&service, member.end_of_stop(&service, restores))
+                .await;
         }
         if locks.is_some() {
             let _ = atomic_file::remove(&directories.scratch());
@@ -164,6 +167,15 @@ impl Member<'_> {
                 .extend(result.err().map(|error| error.to_string())),
         }
         outcome
+    }
+
+    /// Returns the last step of a stop. A job that `restores` also ends a locked one, if the data is
+    /// whole: either the old or the new one.
+    pub(crate) fn end_of_stop(&self, service: &str, restores: bool) -> StopStep {
+        match self.directories.exchanging(service).try_exists() {
+            Ok(false) if restores => StopStep::Finish,
+            _ => StopStep::Cancel,
+        }
     }
 
     /// Takes the lock of all jobs. An operator first takes another one, for which scheduled jobs end.

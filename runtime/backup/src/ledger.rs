@@ -53,6 +53,11 @@ impl Directories {
         self.run.join("job")
     }
 
+    /// Returns the file that exists while the data of `service` may be half replaced.
+    pub(crate) fn exchanging(&self, service: &str) -> PathBuf {
+        self.state.join(format!("exchanging-{service}"))
+    }
+
     pub(crate) fn progress(&self) -> PathBuf {
         self.scratch().join("progress")
     }

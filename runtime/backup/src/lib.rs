@@ -15,6 +15,7 @@ mod catalog;
 mod databases;
 mod error;
 mod job;
+mod journal;
 mod labels;
 mod ledger;
 mod places;

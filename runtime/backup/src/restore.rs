@@ -6,12 +6,13 @@ use std::process::Stdio;
 
 use kit_model::{Consistency, Repository, short_size};
 use kit_swarm::ServiceDefinition;
-use kit_system::{PathError, file_name};
+use kit_system::{PathError, atomic_file, file_name};
 use tokio::io::{AsyncReadExt as _, BufReader};
 use tokio::net::unix::pipe::{Receiver, Sender, pipe};
 use tokio::time::timeout;
 
 use crate::back_up::SWARM_FILE;
+use crate::journal::Journal;
 use crate::labels::{CHECK, LOAD};
 use crate::places::{Place, Places, has_data_per_slot, tasks_of};
 use crate::restic::{Call, DATABASE_PATIENCE, Restic, literal};
@@ -121,12 +122,30 @@ impl<'a> Restore<'a> {
 
     async fn exchange(&self, stop: Stop<'_>, copies: &Copies<'_>) -> Result<Vec<String>> {
         stop.lock().await?;
-        // The rest never waits, so that nothing cancels it half way.
+        // The exchange never waits, so that nothing cancels it half way.
+        let marker = self.member.directories.exchanging(stop.service);
+        let was_whole = !marker.try_exists()?;
+        atomic_file::replace(&marker, b"").map_err(PathError::at(&marker))?;
+        let mut journal = Journal::default();
+        let result = self.exchange_places(copies, &mut journal);
+        if result.is_err() {
+            if journal.undo().is_err() || !was_whole {
+                return result.map_err(|error| Error::HalfExchanged(error.into()));
+            }
+            for (_, staging) in copies {
+                staging.sync().await?;
+            }
+        }
+        atomic_file::remove(&marker)?;
+        result.map_err(|error| Error::ExchangeUndone(error.into()))
+    }
+
+    fn exchange_places(&self, copies: &Copies<'_>, journal: &mut Journal) -> Result<Vec<String>> {
         let mut notes = Vec::new();
         for place in self.places.outermost() {
             let target = &place.target;
             notes.extend(match copies.iter().find(|(it, _)| *it == place) {
-                Some((_, staging)) => staging.exchange()?.map(|kept| {
+                Some((_, staging)) => staging.exchange(journal)?.map(|kept| {
                     format!("the former data of {target} is kept in {}", kept.display())
                 }),
                 None => Some(format!(

@@ -3,13 +3,13 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use kit_system::atomic_file::{self, if_exists};
 use kit_system::{PathError, mounts};
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 
+use crate::journal::Journal;
 use crate::{Error, Result};
 
 /// Start of the names of Kit's directories inside of data. Backups leave them out.
@@ -63,32 +63,31 @@ impl Staging {
     }
 
     /// Puts the copy into the place of the data. Returns where the old data is, if there was any.
-    pub(crate) fn exchange(&self) -> Result<Option<PathBuf>> {
+    pub(crate) fn exchange(&self, journal: &mut Journal) -> Result<Option<PathBuf>> {
         let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ");
         let former = own_path(&self.data, self.is_inside, &format!("before-{time}"));
-        let exchange = || {
+        let mut exchange = || {
             if self.is_inside {
-                self.exchange_entries(&former)?;
+                self.exchange_entries(&former, journal)?;
             } else if if_exists(self.data.symlink_metadata())?.is_none() {
-                fs::rename(self.copy(), &self.data)?;
+                journal.rename(&self.copy(), &self.data)?;
             } else {
-                fs::rename(self.copy(), &former)?;
-                if renameat_with(CWD, &former, CWD, &self.data, RenameFlags::EXCHANGE).is_err() {
+                journal.rename(&self.copy(), &former)?;
+                if journal.swap(&former, &self.data).is_err() {
                     // Not each file system can do that in one step.
-                    fs::rename(&former, self.copy())?;
-                    fs::rename(&self.data, &former)?;
-                    fs::rename(self.copy(), &self.data)?;
+                    journal.rename(&former, &self.copy())?;
+                    journal.rename(&self.data, &former)?;
+                    journal.rename(&self.copy(), &self.data)?;
                 }
             }
             File::open(self.directory.join(".."))?.sync_all()
         };
         exchange().map_err(PathError::at(&self.data))?;
-        // That removes only an empty directory.
-        let _ = fs::remove_dir(&former);
+        journal.remove_if_empty(&former);
         Ok(former.exists().then_some(former))
     }
 
-    fn exchange_entries(&self, former: &Path) -> io::Result<()> {
+    fn exchange_entries(&self, former: &Path, journal: &mut Journal) -> io::Result<()> {
         DirBuilder::new().mode(0o700).create(former)?;
         let top = self.copy().metadata()?;
         for (from, to) in [(&self.data, former), (&self.copy(), self.data.as_path())] {
@@ -98,12 +97,11 @@ impl Staging {
                     .to_string_lossy()
                     .starts_with(INSIDE_PREFIX)
                 {
-                    fs::rename(entry.path(), to.join(entry.file_name()))?;
+                    journal.rename(&entry.path(), &to.join(entry.file_name()))?;
                 }
             }
         }
-        chown(&self.data, Some(top.uid()), Some(top.gid()))?;
-        fs::set_permissions(&self.data, top.permissions())
+        journal.set_access(&self.data, &top)
     }
 }
 
@@ -122,6 +120,8 @@ fn own_path(data: &Path, is_inside: bool, name: &str) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::MetadataExt as _;
+
     use super::*;
 
     #[test]
@@ -141,7 +141,10 @@ mod tests {
                 staging
             };
             std::mem::forget(stage("interrupted"));
-            let former = stage("db").exchange().unwrap().unwrap();
+            let former = stage("db")
+                .exchange(&mut Journal::default())
+                .unwrap()
+                .unwrap();
             assert_eq!(
                 ["db", "db-wal", "interrupted"].map(|it| data.join(it).exists()),
                 [true, false, false]
@@ -149,6 +152,37 @@ mod tests {
             assert_eq!(data.metadata().unwrap().mode() & 0o777, 0o700);
             drop(stage("db"));
             assert_eq!(fs::read(former.join("db-wal")).unwrap(), b"newer");
+        }
+    }
+
+    #[test]
+    fn failed_exchange_is_undone_with_those_before_it() {
+        for is_inside in [false, true] {
+            let directory = tempfile::tempdir().unwrap();
+            let places = ["full", "empty", "failing"].map(|name| directory.path().join(name));
+            places
+                .iter()
+                .for_each(|data| DirBuilder::new().mode(0o700).create(data).unwrap());
+            fs::write(places[0].join("db"), "old").unwrap();
+            let copies = places
+                .each_ref()
+                .map(|data| Staging::new(data, is_inside).unwrap());
+            let mut journal = Journal::default();
+            for staging in &copies[..2] {
+                fs::create_dir(staging.copy()).unwrap();
+                fs::write(staging.copy().join("db"), "restored").unwrap();
+                staging.exchange(&mut journal).unwrap();
+            }
+            copies[2].exchange(&mut journal).unwrap_err();
+            journal.undo().unwrap();
+            drop(copies);
+            assert_eq!(fs::read(places[0].join("db")).unwrap(), b"old");
+            assert!(!places[1].join("db").exists());
+            assert!(
+                places
+                    .iter()
+                    .all(|data| data.metadata().unwrap().mode() & 0o777 == 0o700)
+            );
         }
     }
 }

@@ -48,12 +48,9 @@ impl Stop<'_> {
             self.while_idle(work).await
         };
         let result = stopped.await;
-        let end = if self.replaces && result.is_ok() {
-            StopStep::Finish
-        } else {
-            StopStep::Cancel
-        };
-        let ended = self.step(end).await;
+        let ended = self
+            .step(self.member.end_of_stop(self.service, self.replaces))
+            .await;
         self.member.stopped.take();
         result.and_then(|value| ended.map(|()| value))
     }
