@@ -243,6 +243,23 @@ fn backups_of(report: &Report, out: &mut Exposition) {
             None => out.sample(&labels, "+Inf"),
         }
     }
+    out.family(
+        "kit_backup_problem",
+        GAUGE,
+        "1 for a backup that has failed, is overdue, or has failed its check.",
+    );
+    for backup in report
+        .backups
+        .iter()
+        .filter(|it| it.problem.is_some())
+        .take(MAX_NODES)
+    {
+        let service = backup.service.as_deref().unwrap_or_default();
+        out.sample(
+            &[("service", service), ("member", backup.member.as_str())],
+            1,
+        );
+    }
 }
 
 fn facts_of(report: &Report, out: &mut Exposition) {

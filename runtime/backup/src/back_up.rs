@@ -237,6 +237,17 @@ impl<'a> Round<'a> {
         self.save().and(checked)
     }
 
+    /// Records the result of a proof. Without a good backup there was none.
+    pub(crate) fn note_proof(&mut self, service: &str, result: &Result<()>) -> Result<()> {
+        let failures = &mut self.ledger.proof_failures;
+        match result {
+            Ok(()) => _ = failures.remove(service),
+            Err(Error::NoBackup(_) | Error::NotGood(..)) => {}
+            Err(error) => _ = failures.insert(service.to_owned(), error.to_string()),
+        }
+        self.save()
+    }
+
     async fn back_up(
         &mut self,
         store: &mut Store<'_>,

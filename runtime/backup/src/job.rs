@@ -332,7 +332,9 @@ impl Member<'_> {
                 }
                 Ok(())
             };
-            if let Err(error) = proof.await {
+            let result = proof.await;
+            round.note_proof(&service.data.name, &result)?;
+            if let Err(error) = result {
                 outcome.fail(&service.data.name, &error);
             }
         }

@@ -141,6 +141,8 @@ pub(crate) struct Ledger {
     /// The part of the data that the next check reads. It stays until it passes.
     pub(crate) check_part: u32,
     pub(crate) expiry_failure: Option<String>,
+    /// Error of the last proof, by service.
+    pub(crate) proof_failures: BTreeMap<String, String>,
 }
 
 impl Ledger {
@@ -207,6 +209,7 @@ impl Ledger {
                 .is_none_or(|names| names.contains(name))
                 .then(|| DataFacts {
                     service: service.to_owned(),
+                    proof_failure: self.proof_failures.get(service).cloned(),
                     last_good: own().find(|it| it.is_good()).map(|it| it.summary),
                     failure: self
                         .backups

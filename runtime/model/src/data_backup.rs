@@ -221,6 +221,10 @@ pub struct DataFacts {
     /// Why the last attempt gave no good backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// Error of the last `kitc backup --check`. Later backups have the same labels, so it stays until
+    /// a check passes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proof_failure: Option<String>,
 }
 
 impl BackupFacts {
@@ -233,7 +237,10 @@ impl BackupFacts {
             &mut self.expiry_failure,
             &mut self.progress,
         ];
-        let of_data = self.data.iter_mut().map(|data| &mut data.failure);
+        let of_data = self
+            .data
+            .iter_mut()
+            .flat_map(|data| [&mut data.failure, &mut data.proof_failure]);
         for text in of_data.chain(own).flatten() {
             *text = plain_text(text, MAX_ERROR_CHARS);
         }
@@ -249,7 +256,8 @@ impl BackupFacts {
                 .sanitized(),
             )
         });
-        self.data.sort_by_key(|data| data.failure.is_none());
+        self.data
+            .sort_by_key(|data| data.failure.is_none() && data.proof_failure.is_none());
         limit_size(&mut self.data, MAX_REPORT_BYTES);
         self
     }

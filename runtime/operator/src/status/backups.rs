@@ -71,6 +71,10 @@ impl BackupReport {
             ))
         } else if let Some(why) = own().find_map(|it| it.failure.as_ref()) {
             Some(format!("the last attempt gave no good backup: {why}"))
+        } else if let Some(why) = own().find_map(|it| it.proof_failure.as_ref()) {
+            Some(format!(
+                "its backup has failed `kitc backup --check`: {why}"
+            ))
         } else {
             age.filter(|age| age.saturating_sub(GRACE) / 2 > every)
                 .map(|age| {
@@ -282,7 +286,7 @@ mod tests {
                 consistency: Consistency::Dump,
                 bytes: 1,
             }),
-            failure: None,
+            ..DataFacts::default()
         });
         let facts = BackupFacts {
             data: data.collect(),
@@ -307,5 +311,30 @@ mod tests {
                 .contains("49h old")
         );
         assert_eq!(report(&[Some(49), None]).last_good, None);
+    }
+
+    #[test]
+    fn failed_proof_is_a_problem_of_its_service() {
+        let data = vec![DataFacts {
+            service: "db".to_owned(),
+            proof_failure: Some("no rows".to_owned()),
+            ..DataFacts::default()
+        }];
+        let facts = BackupFacts {
+            data,
+            ..BackupFacts::default()
+        };
+        let problem = |service| {
+            BackupReport::new(
+                Some(service),
+                &"db.d1".into(),
+                Some(&facts),
+                Duration::MAX,
+                Timestamp::ZERO,
+            )
+            .problem
+        };
+        assert!(problem("db").unwrap().contains("no rows"));
+        assert_eq!(problem("files"), None);
     }
 }
