@@ -61,9 +61,7 @@ impl<'a> DataJobs<'a> {
             failures: vec![why],
             ..Outcome::default()
         };
-        if member.slot().is_some() {
-            return Ok(failed("a worker of a `count` has no repository".to_owned()));
-        }
+
         if !self.logins.contains_key(member) {
             match Access::to(
                 self.operator,

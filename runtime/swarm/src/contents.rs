@@ -10,7 +10,7 @@ use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
 use crate::workload::mount_kind;
 
 /// Label of the containers of services.
-const TASK_LABEL: &str = "com.docker.swarm.task.id";
+pub(crate) const TASK_LABEL: &str = "com.docker.swarm.task.id";
 
 /// Docker waits 20 s for each overlay network.
 const START_TIMEOUT: Duration = Duration::from_mins(1);

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use bollard::models;
 use kit_model::{
-    Address, BACKUP_LABEL, DataMount, DataService, Repository, Spec, StoreError, TaskFile,
+    Address, BACKUP_LABEL, DataMount, DataService, Mount, Repository, Spec, StoreError, TaskFile,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::ManagerEngine;
+use crate::contents::TASK_LABEL;
 use crate::engine::{Engine, EngineError, if_exists};
-use crate::workload::mount_of;
+use crate::workload::{mount_kind, mount_of};
 
 /// Timeout of a request next to a copy, which keeps the disk busy.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,6 +38,25 @@ impl Engine {
         Ok(with_data
             .map(|service| (service.data.name.clone(), service))
             .collect())
+    }
+
+    /// True if the container of a task, which may have ended, can write to a volume or to a directory
+    /// with data.
+    ///
+    /// # Errors
+    /// If Docker does not answer.
+    pub async fn has_task_with_data(&self) -> Result<bool, EngineError> {
+        let listed = self.send_json("/containers/json?all=1", None).await?;
+        let tasks = items(&listed).filter(|container| container["Labels"][TASK_LABEL].is_string());
+        Ok(tasks.flat_map(|task| items(&task["Mounts"])).any(|listed| {
+            let mount = Mount {
+                kind: mount_kind(listed["Type"].as_str()),
+                source: text(listed.get("Name").unwrap_or(&listed["Source"])),
+                is_read_only: listed["RW"] == false,
+                ..Mount::default()
+            };
+            mount.local_data().is_some()
+        }))
     }
 
     /// Returns all containers of this engine, as `docker inspect` prints them.

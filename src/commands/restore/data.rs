@@ -170,8 +170,8 @@ impl DataArgs {
     /// Returns the data that a name selects. Only that of a member has a dot.
     fn resolve(&self, name: &str, layout: &DataLayout) -> Result<Wanted, Failure> {
         let member_of = |given: &Address| {
-            let member = Some(given.first(&layout.spec.moves))
-                .filter(|it| layout.spec.members.contains_key(it));
+            let member =
+                Some(given.first(&layout.spec.moves)).filter(|it| layout.spec.contains(it));
             member.ok_or_else(|| {
                 Failure::new(
                     NO_SUCH_MEMBER,

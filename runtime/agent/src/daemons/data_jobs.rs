@@ -66,6 +66,11 @@ pub async fn run_data_job(
     .await)
 }
 
+/// True if a task on this machine mounts data, or one has had a backup.
+pub(super) async fn may_have_data(paths: &BootPaths, engine: &Engine) -> bool {
+    !directories(paths).facts().data.is_empty() || engine.has_task_with_data().await.unwrap_or(true)
+}
+
 /// Starts scheduled jobs while the cluster `has_repository`. Runs until it is dropped.
 pub(super) async fn follow_schedule(
     paths: &BootPaths,

@@ -148,8 +148,11 @@ async fn send_facts(
             probes,
             has_repository,
         } = send(paths, &managers, group, &facts).await;
-        // Only a member has a repository.
-        order_backups.send_replace(has_repository && document.address.slot().is_none());
+        // Most slots have no data, and would only keep the leader busy.
+        let is_member = document.address.slot().is_none();
+        order_backups.send_replace(
+            has_repository && (is_member || data_jobs::may_have_data(paths, &engine).await),
+        );
         // A new finding does not wait for the next report.
         let network = Some(collector.probe(&probes, sent_at).await);
         if std::mem::replace(&mut facts.network, network) != facts.network {

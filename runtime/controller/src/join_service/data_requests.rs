@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use kit_join::{NodeAnswer, NodeRequest};
 use kit_model::{
-    Address, Availability, BackupOrder, ClusterState, DataService, DrainHazard, Leadership, Level,
-    MEMBER_LABEL, Node, NodeId, NodeState, STOP_LEASE, ServiceMode, ServiceStop, Spec, StopStep,
-    SwarmOrder, SwarmService, SwarmView, TaskState, Workload,
+    Address, Availability, BackupOrder, Claim, ClusterState, DataService, DrainHazard, Generation,
+    Leadership, Level, MEMBER_LABEL, Node, NodeId, NodeState, STOP_LEASE, ServiceMode, ServiceStop,
+    Spec, StopStep, SwarmOrder, SwarmService, SwarmView, TaskState, Workload,
 };
 use kit_planner::RESTORE_PAUSE;
 use kit_swarm::{ManagerEngine, ServiceDefinition};
@@ -23,6 +23,9 @@ use super::stop_turns::StopTurns;
 /// Minimum interval between the lists of all tasks that members cause.
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
 
+/// Age of an observation that suffices for the order of a slot. Thousands may ask twice a minute.
+const MAX_AGE_FOR_SLOTS: Duration = Duration::from_secs(5);
+
 /// Interval at which the leader looks for abandoned stops.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
@@ -33,6 +36,8 @@ pub(super) struct DataRequests {
     /// Start of the lease of each stop, by service and node.
     leases: Mutex<BTreeMap<(String, NodeId), Instant>>,
     turns: Mutex<StopTurns>,
+    /// The slots that a listing has confirmed.
+    slots: Mutex<BTreeMap<NodeId, Claim>>,
 }
 
 struct Seen {
@@ -46,12 +51,14 @@ struct Seen {
 enum Refusal {
     #[error("the leader cannot use the Swarm: {0}")]
     Unavailable(String),
-    #[error("the leader has not recorded this node as a member at this IP address")]
+    #[error("the leader knows no member or slot of this node at this IP address")]
     NoMember,
     #[error("the committed revision has no `repository` in `backup`")]
     NoRepository,
     #[error("the Swarm has no such service with data")]
     NoService,
+    #[error("no service that needs a backup fits this worker")]
+    NoData,
     #[error(
         "Kit cannot stop it while one of its nodes changes, or while it is deployed, moved, or stopped or starting on another node"
     )]
@@ -113,6 +120,7 @@ impl DataRequests {
             seen: Default::default(),
             leases: Mutex::default(),
             turns: Mutex::default(),
+            slots: Mutex::default(),
         }
     }
 
@@ -193,16 +201,28 @@ impl JoinService {
             return NodeAnswer::Refused;
         };
         let answer = async {
-            let seen = self.observe_data(data).await?;
+            let is_routine =
+                matches!(request, NodeRequest::Backups) && data.slots.lock().contains_key(sender);
+            let seen = self
+                .observe_data(
+                    data,
+                    if is_routine {
+                        MAX_AGE_FOR_SLOTS
+                    } else {
+                        Duration::ZERO
+                    },
+                )
+                .await?;
             let node = seen.swarm.node(sender).ok_or(Refusal::NoMember)?;
-            // Only managers can write this label.
-            let member = recorded_member(node).and_then(|it| seen.spec.members.get(&it));
-            let member = member.filter(|it| [None, Some(from), node.ip].contains(&it.ip));
-            let member = &member.ok_or(Refusal::NoMember)?.address;
+            let (member, generation) = &self.identify(data, &seen, node, from).await?;
             let NodeRequest::Stop { service, step } = request else {
-                return Ok(NodeAnswer::Backups(Box::new(
-                    data.order(&seen, node, member).await?,
-                )));
+                let mut order = data.order(&seen, node, member).await?;
+                // A repository has one writer, and a slot has two machines during its update.
+                order.is_held |= seen
+                    .state
+                    .intent(member)
+                    .is_some_and(|intent| Some(intent.generation) == *generation);
+                return Ok(NodeAnswer::Backups(Box::new(order)));
             };
             seen.spec.repository().ok_or(Refusal::NoRepository)?;
             let mut services = seen.swarm.workload.services().iter();
@@ -265,12 +285,70 @@ impl JoinService {
             })
     }
 
-    /// Returns an observation that starts after this call. Concurrent calls share one.
-    async fn observe_data(&self, data: &DataRequests) -> Result<Arc<Seen>, Refusal> {
+    /// Returns the member of a node, or its slot with the generation of its machine.
+    async fn identify(
+        &self,
+        data: &DataRequests,
+        seen: &Seen,
+        node: &Node,
+        from: IpAddr,
+    ) -> Result<(Address, Option<Generation>), Refusal> {
+        // Only managers can write this label.
+        if let Some(member) = recorded_member(node).and_then(|it| seen.spec.members.get(&it)) {
+            let is_own = [None, Some(from), node.ip].contains(&member.ip);
+            return is_own
+                .then(|| (member.address.clone(), None))
+                .ok_or(Refusal::NoMember);
+        }
+        // Most slots need no login to the storage.
+        let mut services = seen.swarm.workload.services().iter();
+        if !services.any(|it| {
+            !it.data.is_empty() && !it.skips_backup && (it.fits(node) || it.is_stopped_on(&node.id))
+        }) {
+            return Err(
+                match node
+                    .claim
+                    .iter()
+                    .any(|claim| claim.address.slot().is_some())
+                {
+                    true => Refusal::NoData,
+                    false => Refusal::NoMember,
+                },
+            );
+        }
+        let known = data.slots.lock().get(&node.id).cloned();
+        let slot = match known {
+            Some(slot) => slot,
+            None => {
+                let state = self.existing_state().await.map_err(unavailable)?;
+                let (inventory, _) = self
+                    .observe(&state.value, Some(state.version))
+                    .await
+                    .map_err(unavailable)?;
+                let machines = inventory
+                    .live_machines()
+                    .map(|it| (it.ip, &it.ownership.address, it.ownership.generation));
+                let slot = slot_of(node, from, machines).ok_or(Refusal::NoMember)?;
+                let mut slots = data.slots.lock();
+                slots.retain(|node, _| seen.swarm.node(node).is_some());
+                slots.insert(node.id.clone(), slot.clone());
+                slot
+            }
+        };
+        Ok((slot.address, Some(slot.generation)))
+    }
+
+    /// Returns an observation that starts at most `max_age` before this call. Concurrent
+    /// calls share one.
+    async fn observe_data(
+        &self,
+        data: &DataRequests,
+        max_age: Duration,
+    ) -> Result<Arc<Seen>, Refusal> {
         let asked_at = Instant::now();
         let mut last = data.seen.lock().await;
         match &*last {
-            Some((at, seen)) if *at > asked_at => return Ok(Arc::clone(seen)),
+            Some((at, seen)) if *at + max_age > asked_at => return Ok(Arc::clone(seen)),
             Some((at, _)) => sleep_until(*at + MIN_INTERVAL).await,
             None => {}
         }
@@ -320,7 +398,7 @@ impl JoinService {
             if labelled.is_empty() {
                 continue;
             }
-            let Ok(seen) = self.observe_data(data).await else {
+            let Ok(seen) = self.observe_data(data, Duration::ZERO).await else {
                 continue;
             };
             let services = seen.swarm.workload.services().iter();
@@ -365,6 +443,22 @@ fn is_restoring(state: &ClusterState) -> bool {
 
 fn recorded_member(node: &Node) -> Option<Address> {
     node.labels.get(MEMBER_LABEL).map(Address::new)
+}
+
+/// Returns the slot that the provider lists at the source address of a request. A node chooses its
+/// claim, which can therefore only show that the listing is outdated.
+fn slot_of<'a>(
+    node: &Node,
+    from: IpAddr,
+    machines: impl IntoIterator<Item = (Option<IpAddr>, &'a Address, Generation)>,
+) -> Option<Claim> {
+    let (_, address, generation) = machines.into_iter().find(|(ip, ..)| *ip == Some(from))?;
+    let listed = Claim {
+        address: address.clone(),
+        generation,
+    };
+    let agrees = node.claim.as_ref() == Some(&listed) || node.is_recorded_as(address);
+    (address.slot().is_some() && node.ip == Some(from) && agrees).then_some(listed)
 }
 
 /// True if Kit changes a working node that `service` uses. The gate has admitted that with the task
@@ -669,5 +763,36 @@ mod tests {
             has_operation(&database(), &swarm, |member| member.as_str() == changing)
         };
         assert_eq!(["db.home", "db.other"].map(waits), [true, false]);
+    }
+
+    #[test]
+    fn worker_gets_only_the_slot_at_its_own_ip_address() {
+        let addresses = ["workers.1", "workers.2", "db.d1"].map(Address::from);
+        let ip = |host: u8| IpAddr::from([10, 0, 0, host]);
+        let is_granted = |claimed: &str, own, from| {
+            let claim = Claim {
+                address: claimed.into(),
+                generation: Generation(1),
+            };
+            let node = Node {
+                claim: Some(claim),
+                ip: Some(ip(own)),
+                ..node("worker")
+            };
+            let machines = addresses
+                .iter()
+                .zip(1..)
+                .map(|(address, host)| (Some(ip(host)), address, Generation(1)));
+            slot_of(&node, ip(from), machines).is_some()
+        };
+        assert!(is_granted("workers.1", 1, 1));
+        for (claimed, own, from) in [
+            ("workers.2", 1, 1),
+            ("workers.2", 2, 1),
+            ("workers.2", 1, 2),
+            ("db.d1", 3, 3),
+        ] {
+            assert!(!is_granted(claimed, own, from), "{claimed} {own} {from}");
+        }
     }
 }

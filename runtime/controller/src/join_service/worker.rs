@@ -585,7 +585,7 @@ impl JoinService {
 
     /// Returns the machines and the identified nodes. A check that is repeated passes the `version`
     /// of the cluster state, and may then get an earlier listing.
-    async fn observe(
+    pub(super) async fn observe(
         &self,
         cluster_state: &ClusterState,
         version: Option<StateVersion>,

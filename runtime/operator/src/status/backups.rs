@@ -192,11 +192,6 @@ impl Report {
                 let mut backup = BackupReport::new(Some(&service.name), &member, facts, every, now);
                 if schedule.is_none() {
                     backup.known = true;
-                } else if member.slot().is_some() {
-                    backup.problem = Some(
-                        "the data has no backup, because a worker of a `count` has no repository"
-                            .to_owned(),
-                    );
                 } else if facts.is_none()
                     && self
                         .member(member.as_str())
