@@ -134,7 +134,7 @@ impl Restore {
                 "Services, secrets and configs return to that time. Services that were created later are stopped.\n\
              All tasks that are newer than the backup stop at once, also those of unchanged services; Docker starts others.\n\
              A member that has lost data of services takes no task until that is restored too, or given up [KIT7110].\n\
-             Kit no longer knows of a worker that got another disk after the backup: that one takes tasks.\n\
+             Kit no longer knows of a member that got another `data_volume` after the backup: that one takes tasks.\n\
              {} starts the Swarm. The other managers, and workers that joined later, join as new nodes.",
                 origin.member.current(&spec.moves)
             )?;

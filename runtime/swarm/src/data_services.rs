@@ -59,6 +59,15 @@ impl Engine {
         }))
     }
 
+    /// True if the container of a task runs on this engine.
+    ///
+    /// # Errors
+    /// If Docker does not answer.
+    pub async fn runs_a_task(&self) -> Result<bool, EngineError> {
+        let listed = self.send_json("/containers/json", None).await?;
+        Ok(items(&listed).any(|container| container["Labels"][TASK_LABEL].is_string()))
+    }
+
     /// Returns all containers of this engine, as `docker inspect` prints them.
     ///
     /// # Errors

@@ -844,6 +844,7 @@ impl Machine<'_> {
         };
         let is_blank = self.state_volume.is_blank();
         let is_drained = welcome.drained.is_some_and(|order| order.applies(is_blank));
+        self.state_volume.set_held(is_drained)?;
         // Docker continues to join, even after a timeout of this request.
         Ok(
             match self

@@ -23,6 +23,10 @@ const MAX_RECORD_BYTES: usize = 16 << 10;
 /// File that a volume has from its first record until its first node.
 const BLANK: &str = "kit/blank";
 
+/// File that a volume has from a join as a drained node until its first task. The Swarm may return
+/// to a backup from before that hold.
+const HELD: &str = "kit/held";
+
 /// The record of a host after Kit has moved its Swarm state aside. All other data stays in use.
 pub(super) const RETIRED_RECORD: &str = "kit/volume.retired.json";
 
@@ -77,9 +81,25 @@ impl StateVolume {
         self.record().is_ok_and(|record| record.is_some_and(is_own))
     }
 
-    /// True if no node of the member has run on this volume, so that it has no data of services.
+    /// True if the volume lacks the data of services: no node of the member has run on it, or only a
+    /// held one.
     pub(super) fn is_blank(&self) -> bool {
-        self.state.join(BLANK).exists()
+        self.state.join(BLANK).exists() || self.is_held()
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.state.join(HELD).exists()
+    }
+
+    /// Records that the member waits for its data, or no longer does.
+    pub(crate) fn set_held(&self, is_held: bool) -> Result<(), BootError> {
+        let path = self.state.join(HELD);
+        match is_held {
+            true => atomic_file::create_parent(&path)
+                .and_then(|()| atomic_file::replace(&path, b""))
+                .at_path(&path),
+            false => atomic_file::remove(&path).with_kind(ErrorKind::File),
+        }
     }
 
     /// Writes the volume's member. Returns false if it is up to date.
@@ -230,5 +250,22 @@ mod tests {
                 FoundRecord::Valid(record.clone())
             );
         }
+    }
+
+    #[test]
+    fn volume_of_a_held_node_stays_blank_for_its_next_join() {
+        let directory = tempfile::tempdir().unwrap();
+        let state_volume = StateVolume::at(directory.path());
+        state_volume.set_held(true).unwrap();
+        let record = VolumeRecord {
+            uid: "u".into(),
+            address: "db.d1".into(),
+            node: Some("n".into()),
+            discarded_by: None,
+        };
+        state_volume.discard_swarm(&record).unwrap();
+        assert!(state_volume.is_blank());
+        state_volume.set_held(false).unwrap();
+        assert!(!state_volume.is_blank());
     }
 }

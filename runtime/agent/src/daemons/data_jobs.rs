@@ -21,6 +21,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::boot::state_volume::StateVolume;
 use crate::boot::{BootPaths, Steps, document_of, setup, take_backup};
 use crate::error::BootError;
 
@@ -64,6 +65,14 @@ pub async fn run_data_job(
         cancelled,
     )
     .await)
+}
+
+/// Lets the volume forget a hold once a task runs on it. After an error, the next call does that.
+pub(super) async fn note_end_of_hold(paths: &BootPaths, engine: &Engine) {
+    let volume = StateVolume::at(&paths.state);
+    if volume.is_held() && engine.runs_a_task().await.unwrap_or(false) {
+        let _ = volume.set_held(false);
+    }
 }
 
 /// True if a task on this machine mounts data, or one has had a backup.

@@ -148,6 +148,7 @@ async fn send_facts(
             probes,
             has_repository,
         } = send(paths, &managers, group, &facts).await;
+        data_jobs::note_end_of_hold(paths, &engine).await;
         // Most slots have no data, and would only keep the leader busy.
         let is_member = document.address.slot().is_none();
         order_backups.send_replace(
