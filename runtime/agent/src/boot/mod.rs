@@ -381,12 +381,14 @@ impl Machine<'_> {
             kit_system::atomic_file::remove(&marker).with_kind(ErrorKind::File)?;
             self.check_firewall().await?;
         }
+        let no_containers = self.prevent_containers();
         match entry {
             SwarmEntry::Init => self.init_swarm().await?,
             SwarmEntry::ForceNewCluster(_) => self.force_new_cluster().await?,
             SwarmEntry::As(_) | SwarmEntry::Join | SwarmEntry::NoSwarm => {}
         }
         self.complete_restore().await?;
+        drop(no_containers);
         self.resize_ingress().await?;
         self.share_secrets().await?;
         if self.document.manager {

@@ -1,7 +1,9 @@
 //! Backups on a manager: taking one, and the boot that starts the Swarm from one.
 
 use std::fs;
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use kit_graph::ClusterKey;
 use kit_model::{
@@ -24,6 +26,10 @@ pub(super) const ARCHIVE: &str = "backup.tar";
 /// File on the volume that exists until the restore is complete. The Swarm state next to it is a
 /// copy of the backup, and may be incomplete.
 pub(super) const RESTORING: &str = "kit/restoring";
+
+/// Time in which the engine of a manager learns that its tasks are no longer wanted. Docker sends
+/// such changes in batches of 100 ms, and does not report their arrival.
+const DRAIN_ARRIVES_WITHIN: Duration = Duration::from_secs(3);
 
 /// Returns the archive of a new backup. It is not encrypted.
 ///
@@ -101,7 +107,42 @@ fn clear_swarm_directory(state: &Path) -> Result<(), BootError> {
         .at_path(&marker)
 }
 
+/// Keeps Docker from creating containers until it is dropped. A restored manager can be drained only
+/// after its Swarm has started, and a task without a restart delay is faster.
+///
+/// Docker fails without the directory of its containers, and creates that at its next start. So a
+/// crash leaves nothing to repair.
+pub(super) struct NoContainers {
+    directory: PathBuf,
+    former: fs::Metadata,
+}
+
+impl NoContainers {
+    /// Returns `None` if Docker has a container already.
+    fn begin(state: &Path) -> Option<Self> {
+        let directory = state.join("containers");
+        let former = directory.metadata().ok()?;
+        fs::remove_dir(&directory).ok()?;
+        Some(Self { directory, former })
+    }
+}
+
+impl Drop for NoContainers {
+    fn drop(&mut self) {
+        let Self { directory, former } = &*self;
+        let _ = fs::create_dir(directory)
+            .and_then(|()| chown(directory, Some(former.uid()), Some(former.gid())))
+            .and_then(|()| fs::set_permissions(directory, former.permissions()));
+    }
+}
+
 impl Machine<'_> {
+    /// Keeps tasks off a blank disk on which the Swarm starts from a backup.
+    pub(super) fn prevent_containers(&self) -> Option<NoContainers> {
+        (self.backup.is_some() && self.state_volume.is_blank())
+            .then(|| NoContainers::begin(&self.paths.state))?
+    }
+
     /// Waits for the operator's backup, and unpacks it on the volume. Does nothing if the volume
     /// has a Raft log other than that of an unfinished restore, or belongs to another machine.
     pub(super) async fn unpack_backup(&mut self) -> Result<(), BootError> {
@@ -183,7 +224,7 @@ impl Machine<'_> {
             return Err(StoreError::Corrupt(why).into());
         };
         let mut paused = begin_restore(&state.value, self.document.generation);
-        // This node does not join, so the drain comes first: Docker restarts a task after 5 s.
+        // This node does not join, so it needs a drain.
         if self.state_volume.is_blank() {
             let swarm = manager.nodes_with_tasks().await;
             let swarm = swarm.map_err(|error| StoreError::Unavailable(error.to_string()))?;
@@ -192,6 +233,7 @@ impl Machine<'_> {
             {
                 let drained = manager.drain_node(node).await;
                 drained.map_err(|error| StoreError::Unavailable(error.to_string()))?;
+                tokio::time::sleep(DRAIN_ARRIVES_WITHIN).await;
             }
         }
         // Tokens that were rotated since the backup are valid again.

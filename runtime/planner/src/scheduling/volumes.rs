@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kit_model::{
     Address, Approval, ClusterState, DataOwners, DiskRecord, LocalData, Node, Pin, Role, Spec,
-    SwarmService, VolumeSpec,
+    SwarmService, Task, TaskState, VolumeSpec,
 };
 
 use crate::scheduling::data::{DOCKER_DATA, DataEffect, DataFate, DataView, lives_on};
@@ -12,7 +12,15 @@ use crate::scheduling::placement::unmet_on_new_node;
 
 /// Returns the places of the data that `service` has or had on `node`.
 pub(crate) fn data_written_on<'a>(service: &'a SwarmService, node: &Node) -> &'a [LocalData] {
-    if lives_on(service, node) || service.used_nodes.contains(&node.id) {
+    // Tasks that cannot start push the one that ran out of Docker's history.
+    let failed = service
+        .tasks
+        .iter()
+        .filter(|task| task.state == TaskState::Failed && task.node.as_ref() == Some(&node.id));
+    if lives_on(service, node)
+        || service.used_nodes.contains(&node.id)
+        || (!service.data.is_empty() && failed.count() >= Task::FAILURES_OF_A_LOOP)
+    {
         service.data_on(&node.id)
     } else {
         &[]
