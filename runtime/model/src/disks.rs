@@ -182,6 +182,23 @@ impl ClusterState {
         }
     }
 
+    /// Ends the hold of `member`. The record of restored data stays, because Docker knows of that
+    /// data only when a task has run on it.
+    pub fn end_hold(&mut self, member: &Address) {
+        let volumes = [member.clone(), member.data_volume()];
+        self.disks.retain(|volume, record| {
+            if !record.is_lost || !volumes.contains(volume) {
+                return true;
+            }
+            *record = DiskRecord {
+                owners: record.owners.clone(),
+                restored_on: record.restored_on.clone(),
+                ..DiskRecord::default()
+            };
+            record.restored_on.is_some()
+        });
+    }
+
     /// Ends the decisions about `volume`, because it is replaced again.
     pub fn reopen_decisions(&mut self, volume: &Address) {
         if let Some(record) = self.disks.get_mut(volume) {

@@ -77,9 +77,7 @@ pub(super) fn continue_hold(
         labels.insert(NO_TASKS.to_owned(), "true".to_owned());
         plan.label_drained(address, node, labels, "it waits for no more data")?;
     } else {
-        let volumes = [address.clone(), address.data_volume()];
-        let disks = &mut plan.state_mut().disks;
-        disks.retain(|volume, record| !record.is_lost || !volumes.contains(volume));
+        plan.state_mut().end_hold(address);
     }
     Ok(Progress::Sent)
 }

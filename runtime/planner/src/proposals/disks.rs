@@ -1,12 +1,14 @@
 //! Records of the data on the volumes of members that are down or change, and of its loss.
 
 use kit_model::{
-    Action, Address, Availability, Condition, DataOwners, DiskRecord, Node, VolumeSpec, Workload,
+    Action, Address, Availability, Condition, DataOwners, DiskRecord, Node, ServiceMode,
+    VolumeSpec, Workload,
 };
 
 use crate::builder::PlanBuilder;
 use crate::facts::Facts;
 use crate::proposals::successors::{forget_returned, record_of_successor};
+use crate::scheduling::placement::lacks_placed_tasks;
 
 /// Space for the names in all records, in bytes, including the other fields of those records.
 const NAME_BYTES: usize = 2 << 10;
@@ -91,7 +93,7 @@ fn next_record(plan: &PlanBuilder<'_>, volume: &VolumeSpec<'_>) -> Option<DiskRe
         .flatten();
     let former = former.or(inherited.as_ref());
     let is_needed = plan.operation(member).is_some()
-        || former.is_some_and(|record| record.is_lost)
+        || former.is_some_and(|record| record.is_lost || awaits_first_task(facts, record))
         || data.is_replaced(volume, &plan.next_state);
     // Each election hides the state of all nodes.
     let is_unknown = former.is_none() && nodes.iter().any(|node| node.is_unknown());
@@ -134,6 +136,30 @@ fn next_record(plan: &PlanBuilder<'_>, volume: &VolumeSpec<'_>) -> Option<DiskRe
     // Thousands of hosts may be down, and their nodes still have what these records lack.
     (is_needed || name_bytes(&record) > 0 || (nodes.is_empty() && former.is_some()))
         .then_some(record)
+}
+
+/// True if only `record` knows of restored data on which a task is about to run.
+fn awaits_first_task<'s>(facts: &'s Facts<'s>, record: &DiskRecord) -> bool {
+    let Some(node) = record
+        .restored_on
+        .as_ref()
+        .and_then(|id| facts.swarm.node(id))
+    else {
+        return false;
+    };
+    let Ok(services) = facts.services() else {
+        return true;
+    };
+    let owners = record.undecided(&facts.swarm.workload).unwrap_or_default();
+    services.iter().map(|health| health.service).any(|service| {
+        let is_coming = service.has_task_on(&node.id)
+            || lacks_placed_tasks(service)
+            || service.mode == ServiceMode::Global;
+        owners.contains(&service.name)
+            && is_coming
+            && service.fits(node)
+            && !service.used_nodes.contains(&node.id)
+    })
 }
 
 fn name_bytes(record: &DiskRecord) -> usize {
