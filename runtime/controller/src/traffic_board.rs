@@ -70,6 +70,7 @@ impl TrafficBoard {
         let crowded = TIME_PER_NODE * u32::try_from(board.reports.len()).unwrap_or(u32::MAX);
         let mut order = TrafficOrder {
             authorized_keys: None,
+            has_transfer: plan.is_some_and(|plan| plan.transferring.contains(&node)),
             is_from_leader: plan.is_some(),
             readiness: readiness.flatten(),
             is_group_removed: readiness.is_none(),

@@ -24,6 +24,9 @@ pub const LAYOUT_FORMAT: u32 = 16;
 /// First format with [`ClusterState::disks`] and [`ClusterState::drains`].
 const DISKS_FORMAT: u32 = 18;
 
+/// First format with [`ClusterState::data_moves`].
+const MOVES_FORMAT: u32 = 20;
+
 /// First format whose controllers read encrypted configs.
 pub const SEALED_FORMAT: u32 = 14;
 
@@ -103,6 +106,9 @@ pub struct ClusterState {
     /// Data on the volumes of members that are down, change or are held, by the volume's address.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub disks: BTreeMap<Address, DiskRecord>,
+    /// Labels that wait for their data to reach another member.
+    #[serde(default, skip_serializing_if = "crate::DataMoves::is_empty")]
+    pub data_moves: crate::DataMoves,
     /// Failed replacements in a row.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<Address, Failures>,
@@ -520,7 +526,9 @@ impl ClusterState {
             && self.guard.is_empty()
             && self.voters.is_empty();
         // Operators write these. An older controller must report its age, and no damaged state.
-        if !self.disks.is_empty() || !self.drains.is_empty() {
+        if !self.data_moves.is_empty() {
+            self.format.max(MOVES_FORMAT)
+        } else if !self.disks.is_empty() || !self.drains.is_empty() {
             self.format.max(DISKS_FORMAT)
         } else if is_idle {
             self.format

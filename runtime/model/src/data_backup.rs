@@ -174,6 +174,18 @@ pub enum Consistency {
     LiveDatabase,
 }
 
+impl DataService {
+    /// Returns it without its labels, whose commands may have passwords.
+    #[must_use]
+    pub fn only_mounts(&self) -> Self {
+        Self {
+            name: self.name.clone(),
+            mounts: self.mounts.clone(),
+            ..Self::default()
+        }
+    }
+}
+
 impl Consistency {
     /// False for a copy that Kit restores only by its ID.
     #[must_use]

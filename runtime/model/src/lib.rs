@@ -23,6 +23,7 @@ mod constraint;
 mod contents;
 mod data;
 mod data_backup;
+mod data_move;
 mod difference;
 mod disks;
 mod docker_api;
@@ -83,6 +84,10 @@ pub use data::{DATA_LABEL, DATA_LABEL_VALUES, LocalData, Mount, MountKind, is_on
 pub use data_backup::{
     BACKUP_LABEL, BackupFacts, BackupOrder, BackupSummary, Consistency, DataFacts, DataMount,
     DataService, STOP_LEASE, ServiceStop, StopStep, SwarmOrder, TaskFile, short_size,
+};
+pub use data_move::{
+    CopyProgress, DataMoves, MoveObstacle, MoveStep, NodeLabel, Transfer, TransferPhase,
+    TransferReport, TransferState,
 };
 pub use difference::{Difference, Setting};
 pub use disks::{DataOwners, DiskRecord, JoinDrained};

@@ -495,6 +495,24 @@ pub enum Condition {
         owners.iter().format(", ")
     )]
     DataLost { owners: Vec<String> },
+    /// The data of these services follows its label.
+    #[display("the data of {} moves to {to}: {step}{}", owners.iter().format(", "), match failure {
+        Some(why) => format!("; the last attempt was undone: {why}"),
+        None => String::new(),
+    })]
+    MovingData {
+        owners: Vec<String>,
+        to: Address,
+        step: crate::MoveStep,
+        failure: Option<String>,
+    },
+    #[display("waiting until the data of {from} has moved")]
+    WaitingForMove { from: Address },
+    #[display("the data of {} cannot move: {why}", owners.iter().format(", "))]
+    MoveBlocked {
+        owners: Vec<String>,
+        why: crate::MoveObstacle,
+    },
     /// A node keeps its tasks until this service has a [`crate::Pin`].
     #[display("{}", match is_updating {
         true => format!("waiting for the rollout of service {service}, which has data here"),
@@ -598,6 +616,10 @@ impl Condition {
         Some(match self {
             Self::Paused { .. }
             | Self::PausedAfterFailures { failures: 0, .. }
+            | Self::MoveBlocked {
+                why: crate::MoveObstacle::Failed(_),
+                ..
+            }
             | Self::StateFull { .. } => "kitc resume".to_owned(),
             Self::VolumeDeleted {
                 has_snapshots: true,
@@ -629,6 +651,7 @@ impl Condition {
             Self::DataAtRisk { .. }
             | Self::DataKept { .. }
             | Self::DataLost { .. }
+            | Self::MoveBlocked { .. }
             | Self::StoreLost
             | Self::NotServing { .. } => {
                 format!("kitc explain {}", self.code())
@@ -733,6 +756,8 @@ impl Condition {
             Self::ServiceWouldEnd { .. } => ("KIT7093", NeedsAction),
             Self::DataAtRisk { .. } | Self::DataKept { .. } => ("KIT7096", NeedsAction),
             Self::DataLost { .. } => ("KIT7110", NeedsAction),
+            Self::MovingData { .. } | Self::WaitingForMove { .. } => ("KIT7120", Routine),
+            Self::MoveBlocked { .. } => ("KIT7121", NeedsAction),
             Self::EnsembleMemberDown {
                 grace_left: None, ..
             } => ("KIT7058", Routine),

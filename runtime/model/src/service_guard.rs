@@ -144,6 +144,13 @@ impl ServiceGuard {
         self.may_lose.iter().any(|entry| entry.starts_with(&key))
     }
 
+    /// Like [`Self::may_leave`], but a consent to the deletion of a disk does not count. It may be
+    /// meant for the copy that a move leaves there.
+    #[must_use]
+    pub fn may_leave_behind(&self, owner: &str, address: &Address) -> bool {
+        self.may_lose.contains(&consent_key(owner, address, None))
+    }
+
     /// True if the data of `owner` may be deleted with this machine of `address`.
     #[must_use]
     pub fn may_delete(&self, owner: &str, address: &Address, machine: &MachineId) -> bool {

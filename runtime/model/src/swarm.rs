@@ -57,6 +57,9 @@ pub struct SwarmView {
     /// Recent reports of nodes to the leader.
     #[serde(default)]
     pub traffic: BTreeMap<NodeId, TrafficReport>,
+    /// Recent reports of the two nodes of a transfer of data.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub transfers: BTreeMap<NodeId, crate::TransferReport>,
 }
 
 /// Overlay network of the Swarm.

@@ -133,6 +133,9 @@ pub struct TrafficOrder {
     pub next_in: Duration,
     /// See [`crate::Monitoring::authorized_keys`]. `None` from earlier versions.
     pub authorized_keys: Option<Vec<String>>,
+    /// True if the node must ask for a [`crate::Transfer`].
+    #[serde(default)]
+    pub has_transfer: bool,
 }
 
 /// Orders of one plan for all nodes.
@@ -146,6 +149,8 @@ pub struct TrafficPlan {
     pub ports: BTreeSet<u16>,
     /// Floating IPs that are still the own address of a machine. No node may take them.
     pub taken_ips: BTreeSet<IpAddr>,
+    /// See [`TrafficOrder::has_transfer`].
+    pub transferring: BTreeSet<NodeId>,
 }
 
 /// Faults of the routing mesh and of service discovery, as one node finds them without a probe.

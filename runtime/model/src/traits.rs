@@ -221,6 +221,11 @@ pub trait Host: Send + Sync {
 
     /// Sets the orders with which it answers those reports. `None` unless it acts as the leader.
     fn set_traffic_plan(&self, _plan: Option<&crate::TrafficPlan>) {}
+
+    /// Returns [`crate::SwarmView::transfers`].
+    fn transfer_reports(&self) -> BTreeMap<NodeId, crate::TransferReport> {
+        BTreeMap::new()
+    }
 }
 
 /// State of a controller's machine.

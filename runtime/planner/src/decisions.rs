@@ -164,6 +164,15 @@ impl<'s> Decisions<'s> {
                 .is_none_or(|machine| !self.is_leaving(machine))
     }
 
+    /// True if a move of data sets the labels of `address` in this plan.
+    pub(crate) fn is_labelled_by_move(&self, address: &Address) -> bool {
+        let mut transfers = [self.facts.state, &*self.next_state]
+            .into_iter()
+            .flat_map(|state| &state.data_moves.transfer);
+        transfers.any(|it| it.stops_services() && it.involves(address))
+            || (!self.facts.data_moves.is_empty() && self.has_step(address))
+    }
+
     /// True if a permit lets the settings of `address` stop tasks.
     pub(crate) fn is_evicting(&self, address: &Address) -> bool {
         self.operation(address)

@@ -30,6 +30,7 @@ use crate::reconcile_state::timers::Timer;
 use crate::reconcile_state::{Absence, Reboot, ReconcileState};
 use crate::repair::leader_request;
 use crate::scheduling::budget::ServiceHealth;
+use crate::scheduling::data_moves::DataMove;
 use crate::step::{StepResult, outcome_unknown, wait_until};
 
 /// Everything that one planning run knows before it decides anything. It is read only.
@@ -47,6 +48,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) next_timer: Cell<Option<Duration>>,
     pub(crate) observed: &'a ObservedState<'a>,
     pub(crate) voters: Voters,
+    /// Labels that wait for their data. In `spec`, only its home has each.
+    pub(crate) data_moves: &'a [DataMove<'a>],
     /// Number of machines in each group, with requested ones, once it is needed.
     pub(crate) group_sizes: OnceCell<BTreeMap<&'a str, usize>>,
     /// Configuration of workers without a group in the revision, once it is needed.
@@ -86,6 +89,7 @@ impl<'s> Facts<'s> {
             group_sizes: OnceCell::new(),
             observed,
             voters: Voters::of(observed.swarm),
+            data_moves: &[],
             removed_workers: OnceCell::new(),
             services: OnceCell::new(),
             updated_nodes: OnceCell::new(),

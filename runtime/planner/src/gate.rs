@@ -26,6 +26,7 @@
 //! anything. `docs/contributing/architecture.md` says in one line when each passes.
 
 mod data;
+mod data_moves;
 pub(crate) mod ensembles;
 mod groups;
 mod scaling;
@@ -56,6 +57,8 @@ pub(crate) enum Harm {
     Settings,
     /// Give its node labels or an availability that stop tasks. Phase `Evict` records that.
     Evict,
+    /// Take labels from its node, so that their data can move. A transfer records that.
+    MoveData,
     Demote,
     /// Take it out of its ensemble, such as etcd.
     LeaveEnsemble,
@@ -223,8 +226,8 @@ impl<'s> Gate<'_, 's> {
     pub(crate) fn admit<'m>(&self, disruption: Disruption<'m, 's>) -> StepResult<Permit<'m, 's>> {
         use Cause::{Broken, Decided, Down, Removal, Update};
         use Harm::{
-            Begin, Demote, Drain, Evict, HandOver, LeaveEnsemble, Reboot, ScaleDown, Settings,
-            Terminate, Withdraw,
+            Begin, Demote, Drain, Evict, HandOver, LeaveEnsemble, MoveData, Reboot, ScaleDown,
+            Settings, Terminate, Withdraw,
         };
         macro_rules! rules {
             ($($rule:ident: $harms:pat, $causes:pat,)*) => {$(
@@ -241,6 +244,10 @@ impl<'s> Gate<'_, 's> {
             state_is_known:      Terminate,                     _,
             member_is_unpaused:  Begin | Reboot | Terminate | Evict, _,
             update_may_start:    Begin,                         Update,
+            data_has_moved:      Begin | Withdraw | Drain | Demote | Terminate | Evict, _,
+            move_is_alone:       MoveData,                      _,
+            tasks_can_return:    MoveData,                      _,
+            target_keeps_data:   MoveData,                      _,
             successor_is_likely: Begin,                         Update,
             successors_serve:    Begin,                         Removal,
             group_has_room:      Begin,                         Update | Removal,

@@ -69,6 +69,7 @@ pub use reconciler::lease_guard::LeaseGuard;
 pub use reconciler::status::{ControllerRole, GroupStatus, Status};
 pub use repair::{leader_request, machine_request};
 pub use reports::drift::{Drift, DriftKind, drift, host_problem};
+pub use reports::forecast::data_moves::PlannedMove;
 pub use reports::forecast::ports::PortForecast;
 pub use reports::forecast::quorum::QuorumForecast;
 pub use reports::forecast::services::{AffectedService, ServiceForecast};

@@ -16,6 +16,7 @@
 pub(crate) mod batch;
 mod capacity;
 pub(crate) mod create;
+pub(crate) mod data_move;
 mod data_volume;
 pub(crate) mod demote;
 pub(crate) mod drain;

@@ -12,6 +12,7 @@ use kit_model::{
 use crate::builder::PlanBuilder;
 use crate::decisions::state_update::WORKER_LIMIT;
 use crate::facts::Facts;
+use crate::life_cycle::data_move::move_data;
 use crate::life_cycle::demote::{demote_stale_voter, record_voters};
 use crate::life_cycle::drain::restore_services;
 use crate::life_cycle::load_balancer::update_targets;
@@ -41,6 +42,7 @@ use crate::proposals::removal::{demote_removed_voters, remove_workers};
 use crate::proposals::snapshots::take_snapshots;
 use crate::reconcile_state::ReconcileState;
 use crate::repair::restarted;
+use crate::scheduling::data_moves::data_moves;
 use crate::step::waits;
 
 /// Plans the next requests and the changes of the cluster state.
@@ -102,7 +104,17 @@ pub(crate) fn plan_observed(
         return waits(Condition::Paused { why: why.clone() });
     }
     let specs = &specs.scaled(state);
-    let facts = Facts::new(
+    // A label stays with its data, so all other steps see a revision that says so.
+    let moves = data_moves(observed.spec, observed.swarm, state);
+    let homes = moves
+        .iter()
+        .flat_map(|it| it.labels.iter().map(|label| (label, it.home)));
+    let spec = (!moves.is_empty()).then(|| observed.spec.with_labels_at(homes));
+    let regrouped = spec
+        .as_ref()
+        .map(|spec| ObservedState::new(spec, observed.inventory, observed.swarm));
+    let observed = regrouped.as_ref().unwrap_or(observed);
+    let mut facts = Facts::new(
         specs,
         observed,
         state,
@@ -111,6 +123,7 @@ pub(crate) fn plan_observed(
         &me.member,
         now,
     );
+    facts.data_moves = &moves;
     let mut plan = PlanBuilder::new(&facts);
     if !facts.is_formed() {
         finish_first_manager(&mut plan);
@@ -151,6 +164,7 @@ fn plan_managers(plan: &mut PlanBuilder<'_>) {
     reset_old_failures(plan);
     withdraw_unused_approvals(plan);
     update_maintenance_orders(plan);
+    move_data(plan);
     // A stale voter blocks every other disruption.
     demote_stale_voters(plan);
     if let Some(managers) = plan.facts.spec.manager_group() {

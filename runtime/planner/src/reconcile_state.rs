@@ -11,7 +11,7 @@ use kit_model::{
     Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, ContentHash,
     EffectError, ErrorClass, Inventory, Machine, MachineId, MachineState, Node, NodeId, Now,
     Operation, OperationKind, Outcome, Phase, Policy, Redemption, RevisionId, Role, Spec,
-    SwarmService, SwarmView, TaskState,
+    SwarmService, SwarmView, TaskState, TransferPhase,
 };
 use serde::{Deserialize, Serialize};
 
@@ -333,6 +333,7 @@ impl ReconcileState {
         self.observe_unready(observed, now);
         self.observe_tasks(swarm, now);
         self.observe_ports(swarm, now);
+        self.observe_transfer(swarm, state, now);
         self.timers.end_unconfirmed();
         self.observe_failures(observed, state, now, policy);
         self.confirm_requests(observed, state, now, policy);
@@ -388,6 +389,36 @@ impl ReconcileState {
             let is_silent = |(port, answers): (&u16, &bool)| !answers && answered.contains(port);
             if report.ports.iter().any(is_silent) {
                 self.timers.confirm(Timer::Silent, node.as_str(), 0, now);
+            }
+        }
+    }
+
+    fn observe_transfer(&mut self, swarm: &SwarmView, state: &ClusterState, now: Now) {
+        let Some(transfer) = state
+            .data_moves
+            .transfer
+            .as_ref()
+            .filter(|_| state.paused.is_none())
+        else {
+            return;
+        };
+        if transfer.phase != TransferPhase::Copy {
+            let level = (transfer.phase == TransferPhase::Start).into();
+            self.timers
+                .confirm(Timer::Transfer, transfer.to.as_str(), level, now);
+        }
+        for node in &transfer.nodes {
+            if swarm
+                .transfers
+                .get(node)
+                .is_none_or(|report| report.id != transfer.id)
+            {
+                self.timers.confirm(
+                    Timer::Unreported,
+                    node.as_str(),
+                    transfer.id.as_millis(),
+                    now,
+                );
             }
         }
     }

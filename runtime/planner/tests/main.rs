@@ -2,6 +2,7 @@
 
 mod cluster;
 mod damaged_store;
+mod data_moves;
 mod forecast;
 mod join;
 mod layers;

@@ -6,15 +6,16 @@ use std::net::IpAddr;
 use kit_model::{
     Action, Address, Approval, Availability, Batch, Condition, EnsembleStage, GroupSpec,
     MEMBER_LABEL, Machine, Node, NodeRole, Operation, OperationKind, Phase, ServiceChange, Step,
-    Task, TaskState,
+    Task, TaskState, TransferPhase,
 };
 
 use crate::builder::{PlanBuilder, RESERVED_OPERATIONS};
 use crate::facts::member::MemberContext;
 use crate::gate::{Disruption, Harm, Permit, ServicePermit};
-use crate::observation::node_settings::wanted_labels;
+use crate::observation::node_settings::{set_own_label, wanted_labels};
 use crate::observation::saturating_count;
 use crate::scheduling::data::slots_without;
+use crate::scheduling::data_moves::only_node;
 use crate::step::StepResult;
 
 impl<'s> PlanBuilder<'s> {
@@ -69,7 +70,7 @@ impl<'s> PlanBuilder<'s> {
                 .extend(disruption.node.map(|node| &node.id));
         }
         match disruption.harm {
-            Harm::Settings | Harm::Withdraw | Harm::LeaveEnsemble => {}
+            Harm::Settings | Harm::Withdraw | Harm::LeaveEnsemble | Harm::MoveData => {}
             Harm::Begin | Harm::Drain | Harm::Evict => self.join_wave(&disruption)?,
             Harm::ScaleDown => self.decisions.scaled_down.push(member.address.clone()),
             Harm::Demote | Harm::Reboot | Harm::Terminate | Harm::HandOver => {
@@ -193,6 +194,43 @@ impl<'s> PlanBuilder<'s> {
             self.state_mut().operation(address)?.availability = Some(availability);
         }
         self.push(address, set_availability(node, availability), why)
+    }
+
+    /// Begins the phase of a transfer in which its source loses the labels.
+    pub(crate) fn stop_for_move(&mut self, permit: Permit<'_, 's>) -> StepResult {
+        self.redeem(permit, Harm::MoveData)?;
+        self.state_mut().advance_transfer(TransferPhase::Stop);
+        Ok(())
+    }
+
+    /// Gives a member the labels of the data that it has, except those that [`Self::stop_for_move`]
+    /// has taken. The revision may have removed the member.
+    pub(crate) fn label_home(&mut self, home: &Address) -> StepResult {
+        let Some(node) = only_node(self.facts.swarm, home) else {
+            return Ok(());
+        };
+        let moves = &self.next_state.data_moves;
+        let stop = moves
+            .transfer
+            .as_ref()
+            .filter(|it| it.stops_services() && it.from == *home);
+        let mut labels = BTreeMap::clone(&node.labels);
+        for (label, _) in moves.homes.iter().filter(|(_, member)| *member == home) {
+            set_own_label(
+                &mut labels,
+                label,
+                stop.is_none_or(|it| !it.labels.contains(label)),
+            );
+        }
+        if labels == *node.labels {
+            return Ok(());
+        }
+        self.gate().check_not_paused(home)?;
+        let why = match stop {
+            Some(transfer) => format!("tasks stop, so that their data can move to {}", transfer.to),
+            None => "tasks start where their data is".to_owned(),
+        };
+        self.push(home, set_labels(node, labels), why)
     }
 
     /// Drains the node of a held member. No rule may delay that: its tasks would write to the wrong

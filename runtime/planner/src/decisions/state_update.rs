@@ -10,7 +10,7 @@ use kit_model::{
     Address, Approval, Availability, Batch, ClusterState, Condition, Failures, Generation,
     Inventory, MAX_STATE_BYTES, MachineId, MaintenanceCause, MaintenanceOrder, Operation,
     OperationKind, Phase, Policy, RevisionId, STATE_FORMAT, Scaling, ServiceGuard, SkippedSlots,
-    Spec, StoppedUpdate, Timestamp,
+    Spec, StoppedUpdate, Timestamp, Transfer, TransferPhase,
 };
 
 /// Maximum number of ranges of slots in a new batch, so that it fits into the cluster state.
@@ -228,6 +228,19 @@ impl<'a> StateUpdate<'a> {
         )?;
         self.state.batches.push(batch);
         Ok(())
+    }
+
+    /// Starts a transfer of data, if there is space for it.
+    pub(crate) fn start_transfer(&mut self, transfer: Transfer) -> StepResult {
+        self.reserve(2 * OPERATION_BYTES, 0)?;
+        self.state.data_moves.transfer = Some(transfer);
+        Ok(())
+    }
+
+    pub(crate) const fn advance_transfer(&mut self, phase: TransferPhase) {
+        if let Some(transfer) = &mut self.state.data_moves.transfer {
+            transfer.phase = phase;
+        }
     }
 
     /// Checks that a wave of any size can start, and leaves space for repairs.

@@ -39,7 +39,7 @@ impl<'s> Facts<'s> {
 
     /// True if the provider lists the machine of a node as stopped or gone. The Swarm needs half a
     /// minute to notice that.
-    pub(super) fn is_lost(&self, node: &Node) -> bool {
+    pub(crate) fn is_lost(&self, node: &Node) -> bool {
         let Some(address) = &node.address else {
             return false;
         };

@@ -139,6 +139,6 @@ impl<'s> Gate<'_, 's> {
     }
 }
 
-fn check_none_at_risk(owners: Vec<String>) -> StepResult {
+pub(super) fn check_none_at_risk(owners: Vec<String>) -> StepResult {
     Verdict::AskPerson.refuse((!owners.is_empty()).then_some(Condition::DataAtRisk { owners }))
 }

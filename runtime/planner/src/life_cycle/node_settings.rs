@@ -22,6 +22,9 @@ pub(super) fn change_node<'s>(
     node: &'s Node,
 ) -> StepResult<Progress> {
     let (facts, address) = (plan.facts, &member.address);
+    if plan.is_labelled_by_move(address) {
+        return Ok(Progress::Done);
+    }
     if plan.next_state.is_held(address) {
         return continue_hold(plan, member, node);
     }

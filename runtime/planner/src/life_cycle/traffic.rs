@@ -92,6 +92,13 @@ pub(crate) fn plan_traffic(plan: &PlanBuilder<'_>) -> TrafficPlan {
     let mut orders = TrafficPlan {
         ports: facts.mesh_ports(),
         taken_ips: floating_ips.filter(is_taken).collect(),
+        transferring: facts
+            .state
+            .data_moves
+            .transfer
+            .iter()
+            .flat_map(|it| it.nodes.clone())
+            .collect(),
         ..TrafficPlan::default()
     };
     if orders.ports.is_empty() && facts.swarm.traffic.is_empty() {

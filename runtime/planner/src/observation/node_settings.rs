@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kit_model::{Address, Availability, GroupSpec, MEMBER_LABEL, Node};
+use itertools::Itertools as _;
+use kit_model::{Address, Availability, GroupSpec, MEMBER_LABEL, Node, NodeLabel};
 
 /// Node label with the names of the labels that come from the file. Kit removes only those; others
 /// belong to operators.
@@ -83,6 +84,25 @@ pub(crate) fn wanted_labels(
     labels.remove(NO_TASKS);
     labels.extend(is_marked.then(|| (NO_TASKS.to_owned(), "true".to_owned())));
     (labels != *node.labels).then_some(labels)
+}
+
+/// Adds or removes one label of the file.
+pub(crate) fn set_own_label(
+    labels: &mut BTreeMap<String, String>,
+    label: &NodeLabel,
+    is_present: bool,
+) {
+    if label.is_in(labels) == is_present {
+        return;
+    }
+    label.set_in(labels, is_present);
+    let names = labels.remove(OWN_LABELS).unwrap_or_default();
+    let names = names
+        .split(',')
+        .chain([label.name()])
+        .filter(|name| labels.contains_key(*name));
+    let names = names.sorted().dedup().join(",");
+    labels.extend((!names.is_empty()).then(|| (OWN_LABELS.to_owned(), names)));
 }
 
 /// Returns the availability of a node if Kit controls it and it must change.

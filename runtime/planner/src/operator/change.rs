@@ -70,6 +70,7 @@ pub fn commit_revision(
     retry_all(&mut next);
     next.guard.may_end = false;
     next.guard.may_lose.clear();
+    next.data_moves.add_changes(committed, new);
     next.paused_members
         .retain(|address, _| new.contains(address));
     // Each autoscaled group keeps the count that it has, within its new bounds.
@@ -109,6 +110,7 @@ fn retry_all(state: &mut ClusterState) {
     state.failures.clear();
     state.stopped_updates.clear();
     state.guard.stopped = None;
+    state.data_moves.failures = None;
 }
 
 /// Returns the revision of a rollback: the previous one, or the one with the ID prefix `wanted`,
@@ -198,6 +200,14 @@ pub fn pause_member(
         // Other members would wait for the operation until the pause ends.
         () if state.intent(address).is_some() => {
             "Kit is creating, updating or repairing it; `kitc pause` stops that with all other work"
+        }
+        () if state
+            .data_moves
+            .transfer
+            .iter()
+            .any(|it| it.involves(address)) =>
+        {
+            "Kit is moving data from or to it"
         }
         () if spec.is_in_manager_group(address) && state.operations.iter().any(stops_manager) => {
             "Kit is updating another manager, and the Swarm may need this one; try again when that is Ready"

@@ -12,7 +12,7 @@ pub(crate) fn end_consents(plan: &mut PlanBuilder<'_>) {
     if facts.state.guard.may_lose.is_empty() || !facts.inventory.complete {
         return;
     }
-    if facts.state.guard.pinning && facts.services().is_err() {
+    if (facts.state.guard.pinning || !facts.data_moves.is_empty()) && facts.services().is_err() {
         return;
     }
     end_used_consents(plan);
@@ -71,6 +71,13 @@ fn is_changing(plan: &PlanBuilder<'_>, address: &Address) -> bool {
     };
     plan.operation(address).is_some()
         || plan.next_state.drains.contains(address)
+        || facts
+            .state
+            .data_moves
+            .homes
+            .values()
+            .any(|home| home == address)
+        || facts.data_moves.iter().any(|it| it.target == Some(address))
         || plan.is_outdated(&member)
         || member.observed.live().nth(1).is_some()
         || member

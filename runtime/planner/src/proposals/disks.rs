@@ -120,7 +120,19 @@ fn next_record(plan: &PlanBuilder<'_>, volume: &VolumeSpec<'_>) -> Option<DiskRe
     }
     // An incomplete listing may hide whose a node is.
     if is_read && facts.inventory.complete && record.owners != DataOwners::TooMany {
-        record.owners = DataOwners::Named(data.owners(volume, &record, facts.state));
+        let mut owners = data.owners(volume, &record, facts.state);
+        // No task shows the data that has just arrived.
+        let arrived = facts
+            .data_moves
+            .iter()
+            .filter(|it| it.home == member && !record.is_lost)
+            .flat_map(|it| &it.services);
+        owners.extend(
+            arrived
+                .filter(|it| it.data.iter().any(|place| data.is_on(volume, place)))
+                .map(|it| it.name.clone()),
+        );
+        record.owners = DataOwners::Named(owners);
         let others = plan
             .next_state
             .disks

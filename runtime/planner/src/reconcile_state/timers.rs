@@ -56,6 +56,10 @@ pub(crate) enum Timer {
     Placed,
     /// A member or slot has no ready node, in a cluster whose tasks decide the count of a group.
     Unready,
+    /// A member is the target of a transfer that is past its first phase. Level 1 in phase `Start`.
+    Transfer,
+    /// A node of a transfer has sent no report about it.
+    Unreported,
 }
 
 /// Running timers by subject. One that an observation does not confirm ends.

@@ -98,6 +98,14 @@ impl Reconciler {
             .any(|address| address.group() == self.identity.member.group());
         let every = if is_idle {
             self.policy.idle_every
+        } else if state
+            .data_moves
+            .transfer
+            .iter()
+            .any(|it| it.stops_services())
+        {
+            // Each pause is part of an outage.
+            self.policy.observe_every / 4
         } else {
             self.policy.observe_every
         };

@@ -67,6 +67,13 @@ pub fn drift(
                 format!("revision {} is committed", state.revision.short()),
             );
         }
+        for (label, home) in &state.data_moves.homes {
+            add(
+                Some(home),
+                Outdated,
+                format!("the label {label} moves with its data"),
+            );
+        }
         if let Some(why) = &state.paused {
             add(None, NotReady, format!("the cluster is paused: {why}"));
         }

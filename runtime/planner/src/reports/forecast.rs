@@ -1,6 +1,7 @@
 //! Forecast of a change for the quorum, the services and their data. Each command that changes nodes
 //! prints it.
 
+pub(crate) mod data_moves;
 mod held_updates;
 pub(crate) mod ports;
 pub(crate) mod quorum;
@@ -47,6 +48,9 @@ pub struct Forecast {
     /// Data on the nodes that change, the worst fate first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<DataEffect>,
+    /// Data that follows its label to another member.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub data_moves: Vec<data_moves::PlannedMove>,
     /// Services that Kit pins to their data during the change.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub pinned: BTreeSet<String>,
@@ -144,6 +148,7 @@ pub fn forecast(
         }
     }
     forecast.add_recorded_data(view.observed, state);
+    forecast.add_moves(view.observed, state);
     forecast.data.extend(view.replaced_data(state));
     forecast.data.sort();
     let managers = spec.manager_group().map_or(0, |group| group.count);
@@ -347,6 +352,10 @@ impl Forecast {
             let groups = ports.unannounced.iter();
             ports.unannounced = groups.map(|group| moves.current(group)).collect();
         }
+        for planned in &mut self.data_moves {
+            planned.from = planned.from.current(moves);
+            planned.to = planned.to.as_ref().map(|to| to.current(moves));
+        }
         let of_data = self.data.iter_mut().map(|effect| &mut effect.address);
         for address in of_data.chain(&mut self.unreported).chain(
             self.containers
@@ -379,6 +388,7 @@ impl Forecast {
                 "Containers: unknown on {nodes}, so Kit cannot protect their data"
             ));
         }
+        lines.extend(self.data_moves.iter().map(ToString::to_string));
         let mut safe = BTreeSet::from_iter(self.data.iter().map(|effect| &effect.owner));
         for effects in self.data.chunk_by(DataEffect::is_like) {
             let (
@@ -407,7 +417,11 @@ impl Forecast {
         }
         if !safe.is_empty() {
             lines.push(format!("Data: kept for {}", shortened(safe, ", ")));
-        } else if self.data.is_empty() && self.services.is_some() && self.unreported.is_empty() {
+        } else if self.data.is_empty()
+            && self.data_moves.is_empty()
+            && self.services.is_some()
+            && self.unreported.is_empty()
+        {
             lines.push("Data: none is affected".to_owned());
         }
         let replaced = self

@@ -115,6 +115,16 @@ pub(super) fn lives_on(service: &SwarmService, node: &Node) -> bool {
         || (is_stopped && service.used_nodes.contains(&node.id))
 }
 
+/// True if a service without tasks has a copy on the node with its label, and `node` lacks that.
+fn has_followed_label(service: &SwarmService, node: &Node, swarm: &SwarmView) -> bool {
+    let mut copies = service.used_nodes.iter().filter_map(|id| swarm.node(id));
+    matches!(service.mode, ServiceMode::Job | ServiceMode::Replicated(0))
+        && !service
+            .constraints()
+            .all(|it| it.allows_labels(&node.labels))
+        && copies.any(|other| service.fits(other))
+}
+
 impl<'a> DataView<'a> {
     /// Returns the nodes whose disks exist. The node of a host may work although the listing lacks the
     /// host.
@@ -235,7 +245,7 @@ impl<'a> DataView<'a> {
             .iter()
             .filter(|service| !service.data.is_empty())
         {
-            let is_home = lives_on(service, node);
+            let is_home = lives_on(service, node) && !has_followed_label(service, node, swarm);
             if (is_home || service.used_nodes.contains(&node.id))
                 && let Some(mut effect) = worst_effect(&service.name, service.data_on(&node.id))
             {

@@ -37,7 +37,7 @@ impl<'a> DataView<'a> {
         })
     }
 
-    fn is_on(self, volume: &VolumeSpec<'_>, place: &LocalData) -> bool {
+    pub(crate) fn is_on(self, volume: &VolumeSpec<'_>, place: &LocalData) -> bool {
         if volume.address != volume.member.address {
             let mount = volume
                 .properties
