@@ -5,6 +5,7 @@
 //! - `--dense` draws the cluster and its stack, and many events of few kinds.
 //! - `--combinations` draws such events for one of 57 fixed clusters.
 //! - `--changes` draws overlapping changes of many kinds instead, for the same clusters.
+//! - `--moves` adds a database to the clusters of `--dense`, and moves its label among such events.
 //! - `--autoscale` selects fixed clusters with a range and reservations.
 //! - `--mesh` adds readiness ports and a published port to fixed clusters. The port does not answer
 //!   on the updated machines of every second one.
@@ -59,7 +60,7 @@ impl Simulators {
             SimulatedCluster::autoscaled()
         } else if has_flag("--combinations") || (has_flag("--dense") && needs_fixed) {
             SimulatedCluster::combinations()
-        } else if has_flag("--dense") {
+        } else if has_flag("--dense") || has_flag("--moves") {
             Ok(Vec::new())
         } else {
             SimulatedCluster::shapes()
@@ -86,7 +87,12 @@ impl Simulators {
             .retain(|other, _| *other == key || !self.fixed.is_empty());
         self.ready.entry(key).or_insert_with(|| {
             let cluster = shape_of(seed, &self.fixed).cloned();
-            let cluster = cluster.unwrap_or_else(|| drawn_cluster(seed).expect("a cluster"));
+            let draw = if has_flag("--moves") {
+                drawn::cluster_with_label
+            } else {
+                drawn_cluster
+            };
+            let cluster = cluster.unwrap_or_else(|| draw(seed).expect("a cluster"));
             Simulator::new(cluster, Policy::default())
         })
     }
@@ -104,6 +110,7 @@ fn main() {
     }));
     let schedule = |simulator: &Simulator, seed| match is_dense {
         _ if !chosen_faults.is_empty() => chosen_faults.clone(),
+        _ if has_flag("--moves") => simulator.schedule_of_moves(seed, &kinds),
         _ if has_flag("--changes") => simulator.schedule_of_changes(seed, &kinds),
         true => simulator.dense_schedule(seed, &kinds),
         false => simulator.schedule(seed, &kinds),

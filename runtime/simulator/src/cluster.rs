@@ -74,6 +74,8 @@ pub(crate) struct ClusterChanges {
     pub(crate) moves: u32,
     /// Number of changes of node labels.
     pub(crate) labels: u32,
+    /// Number of times that the labels of single members have gone to the next one.
+    pub(crate) data_moves: u32,
     /// Number of changes of the availability of nodes.
     pub(crate) availability: u32,
 }
@@ -297,6 +299,7 @@ impl SimulatedCluster {
                 }
             }
         }
+        node_settings::move_labels(&mut graph, &self.spec, edition.data_moves);
         node_settings::change_labels(&mut graph, edition.labels);
         node_settings::change_availability(&mut graph, edition.availability);
         // No file with two members at one IP address compiles.

@@ -118,6 +118,7 @@ faults! {
     Relabel "relabel" Operator 0 "commits other values for the node labels of one group, or the former ones again";
     Availability "availability" Operator 0 "commits in turn: the opposite `tasks` for managers, a drained member in each group, a paused one, and the file's settings";
     BackUp "back-up" Operator 0 "backs up the data of all services; the operator then restores a held member instead of giving its data up";
+    MoveData "move-data" Operator 0 "commits each label that only one member has for the next member, which moves its data";
 }
 
 /// Target of a fault.
@@ -178,7 +179,7 @@ impl FaultKind {
 
     /// False if a schedule has it only on request, so that each seed keeps its faults.
     pub(crate) const fn is_drawn(self) -> bool {
-        !matches!(self, Self::BackUp)
+        !matches!(self, Self::BackUp | Self::MoveData)
     }
 
     /// True if a manager with this fault loses its Swarm state or its vote.
@@ -209,6 +210,7 @@ impl FaultKind {
                 | Self::Replace
                 | Self::Reboot
                 | Self::Relabel
+                | Self::MoveData
                 | Self::Availability
         )
     }

@@ -15,6 +15,7 @@ pub(crate) enum Stream {
     Services = 5,
     Maintenance = 6,
     Load = 7,
+    DataMoves = 9,
 }
 
 /// Generator of one stream.

@@ -9,7 +9,9 @@ use kit_model::{Address, Level, Policy, Timestamp};
 use crate::cluster::SimulatedCluster;
 use crate::fault::{Fault, FaultKind, Origin};
 use crate::invariants::InvariantViolation;
-use crate::schedule::{dense_schedule, random_schedule, schedule_of_changes, shrink};
+use crate::schedule::{
+    dense_schedule, random_schedule, schedule_of_changes, schedule_of_moves, shrink,
+};
 use crate::simulation::Simulation;
 use crate::stack::ServiceOutage;
 
@@ -150,6 +152,12 @@ impl Simulator {
     #[must_use]
     pub fn schedule_of_changes(&self, seed: u64, kinds: &BTreeSet<FaultKind>) -> Vec<Fault> {
         schedule_of_changes(seed, self.cluster(), kinds)
+    }
+
+    /// Returns a schedule of `seed` with moves of data among other changes and faults.
+    #[must_use]
+    pub fn schedule_of_moves(&self, seed: u64, kinds: &BTreeSet<FaultKind>) -> Vec<Fault> {
+        schedule_of_moves(seed, self.cluster(), kinds)
     }
 
     /// Runs the cluster with `faults` until it is healthy again, and for at least `at_least`.

@@ -131,6 +131,45 @@ pub(crate) fn schedule_of_changes(
     draw.finish(seed)
 }
 
+/// Returns one to three moves of data, and a part of the dense schedule of `seed`. Half of the moves
+/// also get a fault or a rollback in their first minute.
+pub(crate) fn schedule_of_moves(
+    seed: u64,
+    cluster: &SimulatedCluster,
+    kinds: &BTreeSet<FaultKind>,
+) -> Vec<Fault> {
+    use FaultKind::{
+        Crash, CrashOnCommit, Cut, DelayCall, FreezeMachine, FreezeOnSend, Kill, LoseCommit,
+        Rollback, Stop,
+    };
+    let mut draw = ScheduleGenerator::new(seed, cluster, kinds);
+    draw.random = Random::new(seed, Stream::DataMoves);
+    draw.faults = dense_schedule(seed, cluster, kinds);
+    let share = draw.random.within(10, 100);
+    draw.faults.retain(|_| draw.random.percent(share));
+    for _ in 0..draw.random.within(1, 3) {
+        let at = draw.random.time_below(WINDOW / 2);
+        draw.one(FaultKind::MoveData, at);
+        if draw.random.percent(50) {
+            let nearby = [
+                Crash,
+                CrashOnCommit,
+                Cut,
+                DelayCall,
+                FreezeMachine,
+                FreezeOnSend,
+                Kill,
+                LoseCommit,
+                Rollback,
+                Stop,
+            ];
+            draw.some_of(&nearby, 1, at, Duration::from_mins(1));
+        }
+    }
+    draw.faults.sort_by_key(|fault| fault.at);
+    draw.faults
+}
+
 struct ScheduleGenerator<'a> {
     random: Random,
     cluster: &'a SimulatedCluster,

@@ -52,13 +52,63 @@ pub(crate) fn drawn_cluster(seed: u64) -> Result<SimulatedCluster, SimulatedClus
         .take(draw.pick("services", &[0, 0, 1, 2, 2, 3, 3, 4]))
         .map(|(name, port)| drawn_service(draw.part(name), name, port, &graph));
     let stack = Vec::from_iter(stack);
+    with_stack_and_cloud(draw, graph, &stack)
+}
+
+fn with_stack_and_cloud(
+    draw: Draw,
+    graph: Graph,
+    stack: &[StackService],
+) -> Result<SimulatedCluster, SimulatedClusterError> {
     let cluster = SimulatedCluster::new(graph.sealed())?
-        .with_stack(&stack)
+        .with_stack(stack)
         .with_node_size(Resources::new(2, 4 << 30));
     Ok(match draw.percent("tokens", 50) {
         true => cluster,
         false => cluster.without_tokens(),
     })
+}
+
+/// Returns [`drawn_cluster`] with a database that a label places on one of its managers.
+pub(crate) fn cluster_with_label(seed: u64) -> Result<SimulatedCluster, SimulatedClusterError> {
+    let (draw, cluster) = (Draw(seed / SEEDS_PER_CLUSTER), drawn_cluster(seed)?);
+    let mut graph = cluster.graph().clone();
+    add_label(&mut graph, draw.pick("home", &["m1", "m2", "m3"]));
+    if cluster.has_hosts() {
+        "ssh.Provider".clone_into(&mut graph.cluster.provider.kind);
+    }
+    let mut store = labelled_store();
+    store.stop_time = Duration::from_secs(draw.pick("shutdown", &[2, 10]));
+    let mut stack = [cluster.stack(), &[store]].concat();
+    stack.sort_by(|one, other| one.listed.name.cmp(&other.listed.name));
+    with_stack_and_cloud(draw, graph, &stack)
+}
+
+/// Gives a manager the label of [`labelled_store`], and lets the managers run tasks.
+pub(crate) fn add_label(graph: &mut Graph, id: &str) {
+    let nodes = serde_json::json!({ id: { "labels": { "store": "true" } } });
+    for group in graph
+        .groups
+        .iter_mut()
+        .filter(|group| group.name == "managers")
+    {
+        let fields = &mut group.role.properties;
+        fields.insert(
+            "nodes".to_owned(),
+            serde_json::from_value(nodes.clone()).expect("a value"),
+        );
+        fields.remove("tasks");
+    }
+}
+
+pub(crate) fn labelled_store() -> StackService {
+    let mut store = service(
+        "store",
+        ServiceMode::Replicated(1),
+        &["node.labels.store==true"],
+    );
+    store.listed.data = vec![LocalData::Volume("store".to_owned())];
+    store
 }
 
 fn machines(draw: Draw, has_hosts: bool) -> Result<Graph, SimulatedClusterError> {

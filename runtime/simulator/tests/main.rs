@@ -3,6 +3,7 @@
 mod autoscaling;
 mod clusters;
 mod data;
+mod data_moves;
 mod drawn;
 mod mutations;
 mod regressions;

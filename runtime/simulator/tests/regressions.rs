@@ -8,7 +8,7 @@ use kit_model::Policy;
 use kit_simulator::{Fault, FaultKind, SimulatedCluster, Simulator};
 
 use crate::clusters::{Shapes as _, shape_of};
-use crate::drawn::drawn_cluster;
+use crate::drawn::{cluster_with_label, drawn_cluster};
 
 /// Lines with managers, workers, members of an ensemble, seed, and faults. Without the first
 /// three, the seed selects the cluster. `--no-tokens`, `--dense`, `--combinations` or `--autoscale`
@@ -51,7 +51,8 @@ fn fixed_schedules_break_nothing() {
                 .strip_prefix("--combinations")
                 .map_or((line, &shapes), |rest| (rest, &combinations)),
         };
-        let (dense, drawn) = (rest.strip_prefix("--dense"), OnceCell::new());
+        let moves = rest.strip_prefix("--moves");
+        let (dense, drawn) = (rest.strip_prefix("--dense").or(moves), OnceCell::new());
         let words: Vec<&str> = dense.unwrap_or(rest).split_whitespace().collect();
         let numbers: Vec<u32> = words.iter().map_while(|word| word.parse().ok()).collect();
         let faults: Vec<Fault> = words[numbers.len()..]
@@ -63,7 +64,12 @@ fn fixed_schedules_break_nothing() {
             .collect();
         let (simulator, seed) = match numbers[..] {
             [seed] if dense.is_some() => {
-                let cluster = drawn_cluster(seed.into()).expect(line);
+                let draw = if moves.is_some() {
+                    cluster_with_label
+                } else {
+                    drawn_cluster
+                };
+                let cluster = draw(seed.into()).expect(line);
                 (
                     drawn.get_or_init(|| Simulator::new(cluster, Policy::default())),
                     seed,

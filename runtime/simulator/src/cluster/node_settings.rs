@@ -1,6 +1,7 @@
 //! An operator's changes of the labels and the availability of nodes.
 
 use kit_graph::{Graph, Group, Properties, Value};
+use kit_model::{Address, Role, Spec};
 
 /// Changes the labels `times` times. Each odd change gives the labels of one group other values
 /// and adds one, starting with the last group. The next change restores them.
@@ -42,6 +43,54 @@ pub(super) fn change_availability(graph: &mut Graph, times: u32) {
             _ => {}
         }
     }
+}
+
+/// Moves each label that one member of `first` has as its own by `times` members. A member that the
+/// graph no longer has passes it on.
+pub(super) fn move_labels(graph: &mut Graph, first: &Spec, times: u32) {
+    let groups = first
+        .groups
+        .values()
+        .filter(|group| matches!(group.role, Role::Manager | Role::Worker));
+    let ring = Vec::from_iter(
+        groups
+            .flat_map(|group| &group.members)
+            .filter(|it| first.has_volume(it)),
+    );
+    for (label, owner) in first.unique_labels().into_iter().filter(|_| times > 0) {
+        let is_own = first
+            .group_of(owner)
+            .is_some_and(|group| !label.is_in(&group.labels));
+        let Some(start) = ring.iter().position(|member| is_own && *member == owner) else {
+            continue;
+        };
+        edit_labels(graph, owner, |labels| drop(labels.remove(label.name())));
+        for member in ring
+            .iter()
+            .cycle()
+            .skip(start + times as usize)
+            .take(ring.len())
+        {
+            let add = |labels: &mut Properties| {
+                labels.insert(label.name().to_owned(), label.value().into());
+            };
+            if edit_labels(graph, member, add) {
+                break;
+            }
+        }
+    }
+}
+
+/// Edits the own labels of a member. Returns false if the graph lacks it.
+fn edit_labels(graph: &mut Graph, member: &Address, edit: impl FnOnce(&mut Properties)) -> bool {
+    let id = member.within_group().unwrap_or_default();
+    let group = swarm_groups(graph)
+        .find(|group| group.name == member.group() && group.members().iter().any(|it| it.id == id));
+    let Some(group) = group else { return false };
+    edit_map(&mut group.role.properties, "nodes", |nodes| {
+        edit_map(nodes, id, |node| edit_map(node, "labels", edit))
+    });
+    true
 }
 
 fn swarm_groups(graph: &mut Graph) -> impl DoubleEndedIterator<Item = &mut Group> {

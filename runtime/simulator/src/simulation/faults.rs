@@ -170,6 +170,7 @@ impl Simulation {
             FaultKind::SlowStart => self.change_boot_time(millis(fault.duration).cast_signed()),
             FaultKind::Rename => self.operator.change(|edition| edition.is_renamed ^= true),
             FaultKind::Move => self.operator.change(|edition| edition.moves += 1),
+            FaultKind::MoveData => self.operator.change(|edition| edition.data_moves += 1),
             FaultKind::Relabel => self.operator.change(|edition| edition.labels += 1),
             FaultKind::Availability => self.operator.change(|edition| edition.availability += 1),
             FaultKind::Resize => self.operator.change(|edition| edition.resize += 1),

@@ -1,7 +1,7 @@
 //! Faults that justify each command of the simulated operator (I30). Without this check, the
 //! operator would hide a repair that never starts, or a needless request to discard data.
 
-use kit_model::{Address, BlockedCondition, Condition, Role, ServiceHarm, Timestamp};
+use kit_model::{Address, BlockedCondition, Condition, MoveObstacle, Role, ServiceHarm, Timestamp};
 
 use super::Simulation;
 use crate::FaultKind;
@@ -19,6 +19,26 @@ impl Simulation {
                 .address
                 .iter()
                 .all(|volume| self.has_other_disk(volume)),
+            Condition::MoveBlocked { why, .. } => match why {
+                MoveObstacle::SourceDown | MoveObstacle::SourceHeld | MoveObstacle::NoTarget => {
+                    self.has_fault(FaultKind::Resize) || self.has_fault(FaultKind::Relabel)
+                }
+                MoveObstacle::SourcePaused => self.has_fault(FaultKind::Availability),
+                MoveObstacle::Failed(_) => has(FaultKind::breaks_machines),
+                // The label of an earlier move that the operator has given up.
+                MoveObstacle::SecondNode(_) => {
+                    self.has_given_up_data() || self.has_fault(FaultKind::Relabel)
+                }
+                MoveObstacle::LabelInUse(_) | MoveObstacle::Mount(_) => {
+                    self.has_fault(FaultKind::MoveData)
+                }
+                MoveObstacle::SameIp => false,
+            },
+            Condition::DataAtRisk { owners }
+                if owners.iter().any(|it| self.can_always_move(it)) =>
+            {
+                false
+            }
             Condition::NeedsOutage => {
                 self.cluster.managers().len() == 1 || self.has_fault(FaultKind::Resize)
             }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState,
-    CommitResult, Condition, Consent, Inventory, Leadership, MEMBER_LABEL, MachineState, Node,
-    NodeId, NodeState, Now, Outcome, Plan, SnapshotId, Spec, Versioned,
+    CommitResult, Condition, Consent, Inventory, Leadership, MEMBER_LABEL, MachineState,
+    MoveObstacle, Node, NodeId, NodeState, Now, Outcome, Plan, SnapshotId, Spec, Versioned,
 };
 use kit_planner::{
     OperatorPlanner, Resume, RetryTracker, Specs, commit_revision, order, pause, resume,
@@ -562,7 +562,12 @@ impl Simulation {
                     allow(Permission::Outage)
                 }
                 Condition::DataLost { .. } if restoring => None,
+                Condition::MoveBlocked {
+                    why: MoveObstacle::Failed(_),
+                    ..
+                } => Some(resume(None)),
                 Condition::DataAtRisk { owners }
+                | Condition::MoveBlocked { owners, .. }
                 | Condition::DataLost { owners }
                 | Condition::DataKept { owners, .. } => Some(ResumeOptions {
                     address: None,

@@ -5,6 +5,7 @@
 //! moves by itself. A service with Kit's temporary settings starts its new task first.
 
 mod data;
+mod data_moves;
 mod load;
 mod ports;
 mod restores;
@@ -77,6 +78,7 @@ pub(super) struct Scheduler {
     /// Number of faults `--load` that last.
     loads: i32,
     scaling: scaling::ScalingWatch,
+    transfer: data_moves::Agents,
 }
 
 #[derive(Debug, Clone)]
@@ -99,6 +101,7 @@ struct RunningService {
     leaving: BTreeMap<NodeId, u64>,
     tasks: Vec<SimTask>,
     data: data::WrittenData,
+    moved: data_moves::MovedRows,
     rows: writer::Rows,
     backups: restores::Backups,
     /// Nodes on which another service has one of its host ports.
@@ -185,6 +188,7 @@ impl Scheduler {
         for node in &mut swarm.nodes {
             node.resources = self.node_size;
         }
+        swarm.transfers.clone_from(&self.transfer.reports);
         if reads_tasks {
             swarm.set_services(Arc::clone(&self.listed));
         } else {
@@ -306,6 +310,7 @@ impl Simulation {
     /// Advances all tasks by one tick.
     pub(super) fn schedule_tasks(&mut self) {
         self.schedule(self.at + TICK, Task::ScheduleTasks);
+        self.advance_transfer();
         let (changes, until) = self.scheduler.idle;
         if changes != self.cloud.changes() || self.at >= until {
             self.advance_tasks();
@@ -345,6 +350,7 @@ impl Simulation {
             .iter_mut()
             .for_each(|service| service.measure(&hosts, at));
         self.write_rows(&hosts);
+        self.check_moved_rows(&hosts);
         self.track_serving_tasks(&hosts);
         let listed: Vec<SwarmService> = self
             .scheduler

@@ -654,6 +654,9 @@ impl Simulation {
         if let Some(address) = state.operations.keys().next() {
             return Some(format!("{address} has an open operation"));
         }
+        if let Some(label) = state.data_moves.homes.keys().next() {
+            return Some(format!("the label {label} waits for its data"));
+        }
         if let Some(volume) = state.disks.keys().next() {
             return Some(format!(
                 "the cluster state still records the data on {volume}"

@@ -192,7 +192,7 @@ impl Simulation {
     }
 
     /// Returns the controller that gives orders to the nodes that are not cut off.
-    fn source_of_orders(&self) -> Option<&Address> {
+    pub(super) fn source_of_orders(&self) -> Option<&Address> {
         let answers = |member: &&Address| {
             self.controllers.get(*member).is_some_and(|it| {
                 it.running.is_some()

@@ -45,6 +45,13 @@ impl WrittenData {
         self.stopped.retain(|task| !is_removed(&task.slot));
     }
 
+    /// Lets the tasks that Kit has stopped start on a member with a copy of their data.
+    pub(super) fn add_home(&mut self, member: &Address) {
+        for task in &mut self.stopped {
+            task.homes.insert(member.clone());
+        }
+    }
+
     fn may_move(&self, task: &StoppedTask) -> bool {
         self.may_leave.contains_key(&task.address)
             || task
@@ -132,6 +139,7 @@ impl Simulation {
         let Some(service) = services.find(|service| service.listed.name == loss.owner) else {
             return;
         };
+        service.moved.note_consent(loss);
         let (data, address) = (&mut service.data, &loss.address);
         if loss.fate == DataFate::Replaced {
             let has_waited = service.listed.mode == kit_model::ServiceMode::Global

@@ -134,6 +134,14 @@ impl Simulation {
         }
     }
 
+    /// Returns the disks of [`Self::stores_on`].
+    pub(super) fn disks_on(&self, service: &RunningService, host: &Host) -> Vec<DiskId> {
+        self.stores_on(service, host)
+            .into_iter()
+            .map(|store| store.disk)
+            .collect()
+    }
+
     /// Returns the stores that a task of `service` would use on `host`.
     pub(super) fn stores_on(&self, service: &RunningService, host: &Host) -> Vec<Store> {
         let store = |(place, data)| {
@@ -281,6 +289,11 @@ impl Simulation {
             let times = readers
                 .iter()
                 .filter_map(|reader| self.present_until(service, store, reader));
+            let times = times.chain(
+                readers
+                    .iter()
+                    .filter_map(|reader| service.moved.copied_until(&store.disk, reader)),
+            );
             lost += writes.rows_after(times.max().unwrap_or(Timestamp::ZERO));
             all += writes.rows_after(Timestamp::ZERO);
         }
