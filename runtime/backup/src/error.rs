@@ -87,6 +87,28 @@ pub enum Error {
     OtherSlots,
     #[error("another file system is mounted inside of its data, at {0}")]
     MountInside(String),
+
+    /// The next connection may work.
+    #[error("the connection to the other member has failed: {0}")]
+    Link(String),
+    #[error("the other member has sent invalid data")]
+    Protocol,
+    #[error("the copy differs from its source")]
+    Mismatch,
+    #[error("its data was changed, removed or replaced during the copy")]
+    Changed,
+    #[error("Kit has restarted during the stop")]
+    Restarted,
+    #[error(
+        "the mount {0} is on a network file system, or overlaps other mounts, on only one of the members"
+    )]
+    OtherLayout(String),
+    #[error("{} has {} free, and needs {}", .path.display(), kit_model::short_size(*.free), kit_model::short_size(*.needed))]
+    NoSpace {
+        path: PathBuf,
+        free: u64,
+        needed: u64,
+    },
 }
 
 impl From<serde_json::Error> for Error {

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use kit_model::{Address, BackupOrder, ClusterUid, Repository, StopStep};
+use kit_model::{Address, BackupOrder, ClusterUid, DataService, Repository, StopStep};
 use kit_swarm::{Engine, ServiceDefinition};
 use kit_system::file_lock::FileLock;
 use kit_system::{atomic_file, private_directory};
@@ -48,6 +48,10 @@ pub enum Job {
         backup: StoredBackup,
         from: Option<Repository>,
     },
+    /// Finds the size of the data of these services. It needs no repository.
+    Measure {
+        services: Vec<DataService>,
+    },
     /// Asks a manager for the repository of a member, which may no longer exist, or of the Swarm.
     RepositoryOf {
         member: Option<Address>,
@@ -73,6 +77,8 @@ pub struct Outcome {
     pub lacking: Vec<String>,
     /// The answer to [`Job::RepositoryOf`].
     pub repository: Option<Repository>,
+    /// The answer to [`Job::Measure`].
+    pub bytes: Option<u64>,
 }
 
 impl Outcome {
@@ -115,7 +121,10 @@ impl Member<'_> {
         progress: Progress<'_>,
         cancelled: impl Future<Output = ()>,
     ) -> Outcome {
-        let only_reads = matches!(job, Job::List { .. } | Job::RepositoryOf { .. });
+        let only_reads = matches!(
+            job,
+            Job::List { .. } | Job::Measure { .. } | Job::RepositoryOf { .. }
+        );
         let progress = &|text: String| {
             if !only_reads {
                 let _ = atomic_file::replace_unsynced(&directories.progress(), text.as_bytes());
@@ -253,6 +262,9 @@ impl Member<'_> {
         match job {
             Job::RepositoryOf { member } => {
                 outcome.repository = Some(self.cluster.repository_of(member.as_ref()).await?)
+            }
+            Job::Measure { services } => {
+                outcome.bytes = Some(crate::transfer::measure(&self.engine, &services).await?)
             }
             Job::List { from } => {
                 outcome.backups = self

@@ -25,6 +25,7 @@ mod sandbox;
 mod staging;
 mod stop;
 mod store;
+pub mod transfer;
 
 pub use catalog::{Choice, SWARM, StoredBackup, choose};
 pub use error::Error;

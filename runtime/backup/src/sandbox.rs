@@ -279,7 +279,7 @@ pub(crate) fn client(engine: &Engine, arguments: &[&str]) -> Command {
     command
 }
 
-async fn docker(engine: &Engine, arguments: &[&str]) -> Result<Vec<u8>> {
+pub(crate) async fn docker(engine: &Engine, arguments: &[&str]) -> Result<Vec<u8>> {
     let name = format!("docker {}", arguments[0]);
     let answer = timeout(STEP_WITHIN, output(&name, client(engine, arguments))).await;
     answer.map_err(|_| Error::Stalled(STEP_WITHIN, name))?

@@ -32,8 +32,17 @@ impl Staging {
         }
     }
 
+    /// Like [`Self::next_to`], in a directory that a restore does not use.
+    pub(crate) fn for_move(data: &Path) -> Result<Self> {
+        Self::named(data, mounts::is_mounted(data)?, "move")
+    }
+
     fn new(data: &Path, is_inside: bool) -> Result<Self> {
-        let directory = own_path(data, is_inside, "restore");
+        Self::named(data, is_inside, "restore")
+    }
+
+    fn named(data: &Path, is_inside: bool, name: &str) -> Result<Self> {
+        let directory = own_path(data, is_inside, name);
         atomic_file::remove(&directory)?;
         atomic_file::create_parent(&directory)
             .and_then(|()| DirBuilder::new().mode(0o700).create(&directory))
@@ -53,13 +62,12 @@ impl Staging {
     /// Writes the copy to the disk.
     pub(crate) async fn sync(&self) -> Result<()> {
         let directory = File::open(&self.directory)?;
-        crate::blocking(move || {
-            cfg_select! {
-                target_os = "linux" => Ok(rustix::fs::syncfs(directory).map_err(io::Error::from)?),
-                _ => Ok(directory.sync_all()?),
-            }
-        })
-        .await
+        crate::blocking(move || sync(&directory)).await
+    }
+
+    /// [`Self::sync`] for a thread that may block.
+    pub(crate) fn sync_now(&self) -> Result<()> {
+        sync(&File::open(&self.directory)?)
     }
 
     /// Puts the copy into the place of the data. Returns where the old data is, if there was any.
@@ -108,6 +116,13 @@ impl Staging {
 impl Drop for Staging {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.directory);
+    }
+}
+
+fn sync(directory: &File) -> Result<()> {
+    cfg_select! {
+        target_os = "linux" => Ok(rustix::fs::syncfs(directory).map_err(io::Error::from)?),
+        _ => Ok(directory.sync_all()?),
     }
 }
 

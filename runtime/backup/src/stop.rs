@@ -140,10 +140,10 @@ fn name_of(container: &Value) -> &str {
     text(&container["Name"]).trim_start_matches('/')
 }
 
-fn is_running(container: &Value) -> bool {
+pub(crate) fn is_running(container: &Value) -> bool {
     container["State"]["Running"] == true
 }
 
-fn refuse(user: Option<&Value>) -> Result<()> {
+pub(crate) fn refuse(user: Option<&Value>) -> Result<()> {
     user.map_or(Ok(()), |it| Err(Error::InUse(name_of(it).to_owned())))
 }
