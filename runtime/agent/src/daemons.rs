@@ -5,3 +5,4 @@ pub(crate) mod ensemble;
 pub(crate) mod facts;
 mod operator_keys;
 pub(crate) mod rebalance;
+mod transfers;

@@ -58,6 +58,8 @@ pub(crate) struct Traffic {
     due_at: Option<Instant>,
     /// The SSH keys in the leader's last order. Another manager may have an earlier revision.
     pub(crate) authorized_keys: Option<Vec<String>>,
+    /// See [`TrafficOrder::has_transfer`].
+    pub(crate) has_transfer: bool,
 }
 
 /// This node and its managers.
@@ -182,6 +184,7 @@ impl Traffic {
         }
         if order.is_from_leader {
             self.port.set_wanted(order.serves);
+            self.has_transfer = order.has_transfer;
             self.authorized_keys = order.authorized_keys;
             (self.leader, self.probes) = (Some(manager), order.probes);
         }

@@ -625,6 +625,7 @@ impl Executor {
         if with_tasks {
             swarm.add_contents(self.context.host.node_contents());
         }
+        swarm.transfers = self.context.host.transfer_reports();
         if let Some(reports) = self.context.host.traffic_reports() {
             swarm.traffic = reports;
         }

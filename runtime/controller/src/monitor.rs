@@ -211,9 +211,12 @@ impl Monitor {
                 notifier.sent.merge(theirs.sent, now);
                 NodeAnswer::Notifier(notifier.clone())
             }
-            NodeRequest::Notifier(_) | NodeRequest::Backups | NodeRequest::Stop { .. } => {
-                NodeAnswer::Refused
-            }
+            NodeRequest::Notifier(_)
+            | NodeRequest::Transfer(_)
+            | NodeRequest::TransferData(_)
+            | NodeRequest::Relay(_)
+            | NodeRequest::Backups
+            | NodeRequest::Stop { .. } => NodeAnswer::Refused,
         }
     }
 

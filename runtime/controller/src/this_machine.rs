@@ -8,13 +8,13 @@ use async_trait::async_trait;
 use kit_graph::{Graph, sha256_hex};
 use kit_model::{
     Address, BootDocument, BootId, BootReport, Host, HostState, NodeContents, NodeId, RevisionId,
-    TrafficPlan, TrafficReport,
+    TrafficPlan, TrafficReport, TransferReport,
 };
 use kit_system::clock::boot_id;
 use kit_system::machine::{self, boot_document_at};
 use kit_system::{OperatorError, codes};
 
-use crate::join_service::BootReports;
+use crate::join_service::{BootReports, TransferReports};
 use crate::traffic_board::TrafficBoard;
 
 #[derive(Debug, Clone)]
@@ -23,6 +23,7 @@ pub struct ThisMachine {
     /// Boot errors that other machines reported to this one.
     pub(crate) findings: BootReports,
     pub(crate) traffic: TrafficBoard,
+    pub(crate) transfers: TransferReports,
 }
 
 impl ThisMachine {
@@ -33,6 +34,7 @@ impl ThisMachine {
             document: document.into(),
             findings: BootReports::default(),
             traffic: TrafficBoard::default(),
+            transfers: TransferReports::default(),
         }
     }
 
@@ -83,6 +85,10 @@ impl Host for ThisMachine {
 
     fn traffic_reports(&self) -> Option<BTreeMap<NodeId, TrafficReport>> {
         Some(self.traffic.reports())
+    }
+
+    fn transfer_reports(&self) -> BTreeMap<NodeId, TransferReport> {
+        self.transfers.recent()
     }
 
     fn set_traffic_plan(&self, plan: Option<&TrafficPlan>) {

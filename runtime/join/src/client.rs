@@ -15,6 +15,7 @@ use thiserror::Error;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use super::pin::{MANAGER, PinnedManager};
 use super::wire::{Answer, MAX_ANSWER_BYTES, Request, read, write};
@@ -71,6 +72,17 @@ pub(crate) async fn exchange<T: DeserializeOwned>(
     request: &impl Serialize,
     max_bytes: usize,
 ) -> Result<T, JoinRequestError> {
+    Ok(open(manager, from, config, request, max_bytes).await?.0)
+}
+
+/// Like [`exchange`], and keeps the connection.
+pub(crate) async fn open<T: DeserializeOwned>(
+    manager: SocketAddr,
+    from: Option<IpAddr>,
+    config: ClientConfig,
+    request: &impl Serialize,
+    max_bytes: usize,
+) -> Result<(T, TlsStream<TcpStream>), JoinRequestError> {
     let stream = timeout(CONNECT_WITHIN, open_socket(manager, from))
         .await
         .map_err(|_| JoinRequestError::Unreachable(timed_out(CONNECT_WITHIN)))?
@@ -80,7 +92,7 @@ pub(crate) async fn exchange<T: DeserializeOwned>(
         let handshake = TlsConnector::from(Arc::new(config)).connect(name, stream);
         let mut stream = handshake.await.map_err(handshake_error)?;
         write(&mut stream, request).await.map_err(broken)?;
-        read(&mut stream, max_bytes).await.map_err(broken)
+        Ok((read(&mut stream, max_bytes).await.map_err(broken)?, stream))
     };
     timeout(ANSWERED_WITHIN, answer)
         .await

@@ -27,12 +27,14 @@ mod client;
 mod node;
 mod pin;
 mod program;
+mod relay;
 mod server;
 mod wire;
 
 pub use client::{JoinRequestError, ask};
 pub use kit_system::machine::JOIN_PORT as PORT;
 pub use node::{NodeAnswer, NodeIdentity, NodeRequest, ask_as_node, ask_managers};
+pub use relay::connect_to_peer;
 pub use server::{JoinHandler, Rejected, serve};
 pub use wire::{Answer, JoinGrant, Request};
 

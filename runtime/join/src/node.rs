@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kit_model::{
-    BackupOrder, CaDigest, MachineFacts, NodeId, NotifierState, ProbeTargets, StopStep, SwarmPin,
-    TrafficOrder, TrafficReport,
+    BackupOrder, CaDigest, DataService, MachineFacts, NodeId, NotifierState, ProbeTargets,
+    StopStep, SwarmPin, Timestamp, TrafficOrder, TrafficReport, Transfer, TransferReport,
 };
 use kit_system::tls;
-use rustls::RootCertStore;
 use rustls::crypto::ring;
 use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
+use rustls::{ClientConfig, RootCertStore};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _, X509Certificate};
@@ -49,6 +49,12 @@ pub enum NodeRequest {
     Backups,
     /// Asks the leader to keep the tasks of a service off its data, or to start them again.
     Stop { service: String, step: StopStep },
+    /// Asks the leader for the transfer of data in which it takes part, and reports its own end.
+    Transfer(Option<TransferReport>),
+    /// Asks for the data of the transfer with this ID.
+    TransferData(Timestamp),
+    /// Asks to be connected with the other node of that transfer.
+    Relay(Timestamp),
 }
 
 /// Answer of a manager to a [`NodeRequest`].
@@ -67,6 +73,12 @@ pub enum NodeAnswer {
         has_repository: bool,
     },
     Backups(Box<BackupOrder>),
+    /// The transfer of the sender, and whether it is the source.
+    Transfer(Option<(Box<Transfer>, bool)>),
+    /// The services of a transfer with only their mounts, and their images.
+    TransferData(Vec<DataService>, Vec<String>),
+    /// From here on, the connection leads to this node.
+    Relay(NodeId),
     /// The step of a stop is committed.
     Done,
     /// The leader refuses a request about data. A later one may succeed if `is_temporary`.
@@ -139,6 +151,18 @@ pub async fn ask_as_node(
     certificates: &Path,
     request: &NodeRequest,
 ) -> Result<NodeAnswer, JoinRequestError> {
+    exchange(
+        manager,
+        from,
+        node_config(certificates)?,
+        request,
+        MAX_MANAGER_BYTES,
+    )
+    .await
+}
+
+/// Returns the TLS settings of the node whose certificate is in `certificates`.
+pub(crate) fn node_config(certificates: &Path) -> Result<ClientConfig, JoinRequestError> {
     let unusable = |why: &dyn ToString| JoinRequestError::NoCertificate(why.to_string());
     let cas = KnownCas::default();
     let NodeCertificate { chain, key } =
@@ -151,10 +175,9 @@ pub async fn ask_as_node(
         managers: Vec::new(),
         ips: Vec::new(),
     };
-    let config = tls::client(PinnedManager { pin })
+    tls::client(PinnedManager { pin })
         .and_then(|config| config.with_client_auth_cert(chain, key))
-        .map_err(|error| unusable(&error))?;
-    exchange(manager, from, config, request, MAX_MANAGER_BYTES).await
+        .map_err(|error| unusable(&error))
 }
 
 /// Sends a request to all `managers` at once, as [`ask_as_node`] does. Returns the answers that

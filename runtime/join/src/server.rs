@@ -23,6 +23,7 @@ use tokio_rustls::TlsAcceptor;
 use super::certificate::{CertificateError, KnownCas, NodeCertificate};
 use super::node::{NodeAnswer, NodeIdentity, NodeRequest, client_verifier};
 use super::program;
+use super::relay::Relay;
 use super::wire::{Answer, ReadError, Request, read, read_request, write};
 
 /// Open connections, except downloads. Both together get half of the usual limit of file
@@ -126,6 +127,7 @@ pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dy
     let server = Arc::new(Server {
         certificates,
         cas: KnownCas::default(),
+        relay: Relay::default(),
         handler,
         downloads: Mutex::new(Limiter::new(DOWNLOADS)),
         turns: Arc::new(Semaphore::new(MAX_DOWNLOADS)),
@@ -148,6 +150,7 @@ pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dy
 struct Server {
     certificates: PathBuf,
     cas: KnownCas,
+    relay: Relay,
     handler: Arc<dyn JoinHandler>,
     downloads: Mutex<Limiter>,
     /// Permits to send a download.
@@ -204,11 +207,19 @@ impl Server {
             let request =
                 read_until(deadline, read(&mut stream, sender.max_request_bytes())).await?;
             place.advance(Stage::Authenticated);
-            send(
-                stream,
-                &self.handler.answer_node(request, sender, from).await,
-            )
-            .await;
+            let meeting = match request {
+                NodeRequest::Relay(id) => Some((id, sender.node.clone())),
+                _ => None,
+            };
+            match (
+                self.handler.answer_node(request, sender, from).await,
+                meeting,
+            ) {
+                (NodeAnswer::Relay(peer), Some((id, own))) => {
+                    self.relay.join(stream, (id, own, peer)).await
+                }
+                (answer, _) => send(stream, &answer).await,
+            }
             return Ok(());
         }
         let request = read_until(deadline, read_request(&mut stream)).await?;

@@ -46,7 +46,17 @@ impl JoinHandler for Recorder {
         granted()
     }
 
-    async fn answer_node(&self, _: NodeRequest, sender: NodeIdentity, _: IpAddr) -> NodeAnswer {
+    async fn answer_node(
+        &self,
+        request: NodeRequest,
+        sender: NodeIdentity,
+        _: IpAddr,
+    ) -> NodeAnswer {
+        match (request, sender.node.as_str()) {
+            (NodeRequest::Relay(_), "w1") => return NodeAnswer::Relay("w2".into()),
+            (NodeRequest::Relay(_), "w2") => return NodeAnswer::Relay("w1".into()),
+            _ => {}
+        }
         self.nodes.lock().unwrap().push(sender);
         NodeAnswer::Refused
     }
@@ -539,4 +549,37 @@ async fn node_with_a_foreign_or_expired_certificate_is_refused() {
     }
     assert_eq!(manager.rejected(2).await, ["no-tls", "no-tls"]);
     assert_eq!(*manager.handler.nodes.lock().unwrap(), []);
+}
+
+#[tokio::test]
+async fn relay_connects_only_the_two_nodes_of_one_transfer() {
+    let ca = ca();
+    let manager = Manager::with(&ca, &MANAGER).await;
+    let connect = async |id, transfer| {
+        let directory = tempfile::tempdir().unwrap();
+        write(
+            directory.path(),
+            &Node { id, ..WORKER_NODE },
+            &ca,
+            &ca.pem(),
+        );
+        crate::connect_to_peer(
+            manager.at,
+            directory.path(),
+            kit_model::Timestamp::from_millis(transfer),
+        )
+        .await
+    };
+    let second = async {
+        assert!(connect("w3", 1).await.is_err());
+        assert!(
+            tokio::time::timeout(Duration::from_millis(500), connect("w2", 2))
+                .await
+                .is_err()
+        );
+        connect("w2", 1).await
+    };
+    let (mut one, mut other) = tokio::try_join!(connect("w1", 1), second).unwrap();
+    crate::wire::write(&mut one, &7).await.unwrap();
+    assert_eq!(crate::wire::read::<u8>(&mut other, 9).await.unwrap(), 7);
 }

@@ -17,8 +17,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::collector::Collector;
-use super::data_jobs;
 use super::operator_keys::OperatorKeys;
+use super::{data_jobs, transfers};
 use crate::boot::{BootPaths, Steps, document_of};
 use crate::error::BootError;
 use crate::traffic::floating_ip::{self, Keepalived};
@@ -57,11 +57,13 @@ pub async fn report_facts(paths: BootPaths, events: Arc<dyn EventSink>) -> Resul
     let (order_ip, wanted_ip) = watch::channel(None);
     let (report_ip, ip_state) = watch::channel(None);
     let (order_backups, has_repository) = watch::channel(false);
+    let (order_transfer, has_transfer) = watch::channel(false);
     let warn = |why| steps().warn("floating-ip", why);
     tokio::select! {
         () = send_facts(&paths, &document, steps(), &known_managers, &keys, ip_state, &order_backups) => {}
         () = data_jobs::follow_schedule(&paths, steps(), has_repository) => {}
-        () = follow_traffic(&paths, steps(), &managers, &keys, &keepalived, &order_ip) => {}
+        () = follow_traffic(&paths, steps(), &managers, &keys, &keepalived, &order_ip, &order_transfer) => {}
+        () = transfers::follow(&paths, steps(), &managers, has_transfer) => {}
         () = keepalived.follow(wanted_ip, &report_ip, warn) => {}
     }
     Ok(())
@@ -75,6 +77,7 @@ async fn follow_traffic(
     keys: &OperatorKeys,
     keepalived: &Keepalived,
     floating_ip: &watch::Sender<Option<floating_ip::Wanted>>,
+    has_transfer: &watch::Sender<bool>,
 ) {
     let file = paths.run.join("readiness.json");
     let (mut traffic, mut failure, mut saved) = (Traffic::resume(&file), None, None);
@@ -95,6 +98,7 @@ async fn follow_traffic(
             }
             failure = error;
             floating_ip.send_replace(traffic.floating_ip());
+            has_transfer.send_replace(traffic.has_transfer);
             if let Some(wanted) = traffic.authorized_keys.take()
                 && let Err(why) = keys.follow(paths, &wanted).await
             {

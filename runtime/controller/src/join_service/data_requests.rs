@@ -30,7 +30,7 @@ const MAX_AGE_FOR_SLOTS: Duration = Duration::from_secs(5);
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
 pub(super) struct DataRequests {
-    manager: Arc<ManagerEngine>,
+    pub(super) manager: Arc<ManagerEngine>,
     /// The last observation, with its start. It is locked during the next one.
     seen: tokio::sync::Mutex<Option<(Instant, Arc<Seen>)>>,
     /// Start of the lease of each stop, by service and node.
@@ -107,8 +107,12 @@ impl Seen {
         });
         let held_members =
             Vec::from_iter(self.spec.members.keys().filter(|it| self.state.is_held(it)));
-        let layout =
-            serde_json::json!([self.state.revision, held_members, Vec::from_iter(services)]);
+        let layout = serde_json::json!([
+            self.state.revision,
+            self.state.data_moves.homes,
+            held_members,
+            Vec::from_iter(services)
+        ]);
         kit_graph::sha256_hex(layout.to_string().as_bytes())
     }
 }
@@ -238,6 +242,12 @@ impl JoinService {
                     .must_wait(service, sender, &seen.swarm, Instant::now())
                     || has_operation(service, &seen.swarm, |member| {
                         seen.state.intent(member).is_some()
+                            || seen
+                                .state
+                                .data_moves
+                                .transfer
+                                .iter()
+                                .any(|it| it.stops_services() && it.involves(member))
                     });
             let next = next_stop(
                 service,

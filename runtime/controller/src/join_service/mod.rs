@@ -10,6 +10,7 @@ mod listed_nodes;
 mod peer_events;
 mod refusals;
 mod stop_turns;
+mod transfers;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,6 +43,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{OnceCell, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+pub(crate) use transfers::TransferReports;
 use worker::QueuedRequest;
 
 use crate::controller::Context;
@@ -126,6 +128,7 @@ pub struct JoinService {
     nodes: ListedNodes,
     /// `None` without a real Swarm.
     data: Option<DataRequests>,
+    transfers: TransferReports,
 }
 
 impl JoinService {
@@ -148,6 +151,7 @@ impl JoinService {
             context,
             data: Some(DataRequests::new(Arc::clone(&manager))),
             tokens: manager,
+            transfers: machine.transfers.clone(),
             policy: Policy::default(),
             log: EventLog::in_directory(directory),
             events,
@@ -319,6 +323,14 @@ impl JoinHandler for JoinQueue {
         }
         if let NodeRequest::Backups | NodeRequest::Stop { .. } = request {
             return service.answer_about_data(request, &sender.node, from).await;
+        }
+        if let NodeRequest::Transfer(_) | NodeRequest::TransferData(_) | NodeRequest::Relay(_) =
+            request
+        {
+            return service
+                .answer_about_transfer(request, &sender.node)
+                .await
+                .unwrap_or(NodeAnswer::Refused);
         }
         let mut answer =
             service

@@ -405,6 +405,7 @@ impl TestService {
             join: None,
         };
         let service = Arc::new(JoinService {
+            transfers: Default::default(),
             document,
             context,
             tokens: Arc::clone(&world) as _,
