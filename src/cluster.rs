@@ -4,6 +4,7 @@ pub(crate) mod change;
 pub(crate) mod committed;
 pub(crate) mod compile;
 pub(crate) mod data_jobs;
+pub(crate) mod data_moves;
 pub(crate) mod expect;
 pub(crate) mod hosts;
 pub(crate) mod notices;

@@ -147,7 +147,11 @@ pub(crate) fn describe(backup: &StoredBackup, now: Timestamp) -> String {
     )
 }
 
-async fn exchange(access: &Access, job: &Job, show: &dyn Fn(String)) -> Result<Outcome, AnyError> {
+pub(super) async fn exchange(
+    access: &Access,
+    job: &Job,
+    show: &dyn Fn(String),
+) -> Result<Outcome, AnyError> {
     let mut command =
         tokio::process::Command::from(access.as_root(&[KITC, "boot", "--data"], false));
     command

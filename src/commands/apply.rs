@@ -26,6 +26,7 @@ use tokio::time::sleep;
 
 use crate::cluster::change::{ConsentArgs, TIMEOUT};
 use crate::cluster::committed::{Committed, CompiledForCluster, RefreshArgs};
+use crate::cluster::data_moves::with_sizes;
 use crate::cluster::expect::PlanId;
 use crate::cluster::notices::update_iam_policy;
 use crate::cluster::{ClusterArgs, notices};
@@ -443,7 +444,14 @@ impl Apply {
             return Err(operator.needs_a_manager(&revision.spec).await.into());
         }
         let planned = match operator {
-            Some(operator) => operator.plan_apply(revision).await?,
+            Some(operator) => {
+                with_sizes(
+                    operator.plan_apply(revision).await?,
+                    &operator,
+                    &self.cluster_args,
+                )
+                .await
+            }
             None => DryRun::of_nothing(revision),
         };
         compiled.check_base_revision(&planned)?;

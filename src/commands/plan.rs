@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use crate::cluster::ClusterArgs;
 use crate::cluster::committed::{ParameterSource, RefreshArgs};
+use crate::cluster::data_moves::with_sizes;
 use crate::cluster::expect::PlanId;
 use crate::input::Input;
 use crate::output::formats::{Format, write_json};
@@ -55,7 +56,12 @@ impl Plan {
         let operator = self.cluster_args.find_operator(&compiled.graph).await?;
         let plan = match &operator {
             Some(operator) => {
-                let plan = operator.plan_apply(&revision).await?;
+                let plan = with_sizes(
+                    operator.plan_apply(&revision).await?,
+                    operator,
+                    &self.cluster_args,
+                )
+                .await;
                 operator
                     .check_credentials(&revision.spec, &self.cluster_args.secrets())
                     .await?;

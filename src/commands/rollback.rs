@@ -4,6 +4,7 @@ use clap::Args;
 
 use crate::cluster::change::ChangeArgs;
 use crate::cluster::committed::Committed;
+use crate::cluster::data_moves::with_sizes;
 use crate::cluster::{ClusterOfCommand, notices};
 use crate::output::plan;
 use crate::output::progress::ProgressDisplay;
@@ -32,7 +33,12 @@ impl Rollback {
         let operator = self.cluster.operator(console).await?;
         let target = operator.rollback_target(self.to.as_deref()).await?;
         let older = operator.stored_revision(&target).await?;
-        let planned = operator.dry_run(&older).await?;
+        let planned = with_sizes(
+            operator.dry_run(&older).await?,
+            &operator,
+            &self.cluster.cluster_args,
+        )
+        .await;
         plan::write(&planned, &Committed::new(older.graph()?).again(), console)?;
         plan::check_allowed(&planned)?;
         let base = planned.base.clone().ok_or_else(|| operator.not_formed())?;

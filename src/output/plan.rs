@@ -52,6 +52,7 @@ pub(crate) fn write(
     }
     if plan.changes.is_empty()
         && plan.steps.is_empty()
+        && plan.review.forecast.data_moves.is_empty()
         && plan.review.forecast.losses().next().is_none()
         && !plan
             .conditions

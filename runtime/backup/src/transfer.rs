@@ -91,6 +91,7 @@ impl End<'_> {
             () = self.reaches(TransferPhase::Stop) => {}
         }
         self.reaches(TransferPhase::Finish).await;
+        self.status.lock().1.done = 0;
         let stopped = data.wait_until_unused().await?;
         let finish = async {
             self.send_pass(&sender, true).await?;

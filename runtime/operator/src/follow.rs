@@ -202,6 +202,8 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>> {
                 | Condition::WaitingForTasks { .. }
                 | Condition::PinningService { .. }
                 | Condition::MovingTasks { .. }
+                | Condition::MovingData { .. }
+                | Condition::MoveBlocked { .. }
                 | Condition::Backoff { .. }
                 | Condition::NoSuccessor { .. }
                 | Condition::BootFailed { .. }
@@ -226,6 +228,13 @@ fn is_queued(drift: &Drift, view: &ClusterView) -> bool {
             .address
             .iter()
             .all(|address| view.operation_of(address).is_none())
+        && view.state().is_none_or(|state| {
+            !state
+                .data_moves
+                .homes
+                .values()
+                .any(|home| drift.address.as_ref() == Some(home))
+        })
 }
 
 /// Returns the resources, members and slots.

@@ -222,7 +222,9 @@ impl DryRun {
     /// True if there is nothing to do.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        let has_work = !self.changes.is_empty() || !self.steps.is_empty();
+        let has_work = !self.changes.is_empty()
+            || !self.steps.is_empty()
+            || !self.review.forecast.data_moves.is_empty();
         !has_work && self.moves.is_empty() && self.refused.is_none()
     }
 }
@@ -483,7 +485,9 @@ impl Operator {
         // The forecast names all of them, and the flags.
         plan.blocked.retain(|blocked| match blocked.reason {
             Condition::ServiceWouldEnd { .. } => review.forecast.outages().next().is_none(),
-            Condition::DataAtRisk { .. } | Condition::DataLost { .. } => false,
+            Condition::DataAtRisk { .. }
+            | Condition::MoveBlocked { .. }
+            | Condition::DataLost { .. } => false,
             _ => true,
         });
         let mut planned = changes_under(&next).with_plan(plan, view.wording);

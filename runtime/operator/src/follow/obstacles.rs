@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use kit_model::{Address, BlockedCondition, ClusterState, Condition, MachineState, Spec};
+use kit_model::{
+    Address, BlockedCondition, ClusterState, Condition, MachineState, MoveObstacle, Spec,
+};
 use kit_planner::{Drift, DriftKind};
 use kit_system::{OperatorError, codes};
 use tokio::time::Instant;
@@ -126,6 +128,10 @@ pub(super) fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> 
     // The leader may not have seen a consent yet.
     let lacks_consent = |blocked: &&BlockedCondition| match &blocked.reason {
         Condition::ServiceWouldEnd { .. } => !state.guard.may_end,
+        Condition::MoveBlocked {
+            why: MoveObstacle::Failed(_),
+            ..
+        } => state.data_moves.failures.is_some(),
         Condition::NeedsOutage => {
             is_idle
                 && state.approvals.is_empty()
@@ -134,7 +140,9 @@ pub(super) fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> 
                     .committed()
                     .is_some_and(|spec| spec.managers().len() == 1)
         }
-        Condition::DataAtRisk { owners } | Condition::DataKept { owners, .. } => {
+        Condition::DataAtRisk { owners }
+        | Condition::MoveBlocked { owners, .. }
+        | Condition::DataKept { owners, .. } => {
             let is_allowed = |owner: &String| {
                 let mut addresses = blocked.address.iter();
                 addresses.any(|address| state.guard.may_leave(owner, address))
@@ -153,7 +161,11 @@ pub(super) fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> 
     let command = reason.command(address)?;
     let error = not_converged(about_address(address, &reason.message_in(view.wording)));
     Some(error.with_help(match reason {
-        Condition::DataAtRisk { .. } | Condition::DataKept { .. } => {
+        Condition::DataAtRisk { .. }
+        | Condition::DataKept { .. }
+        | Condition::MoveBlocked { .. }
+            if command.ends_with(reason.code()) =>
+        {
             format!("`{command}` shows how; Kit then continues by itself")
         }
         Condition::NeedsOutage => {

@@ -97,6 +97,9 @@ impl ClusterView {
         else {
             return Vec::new();
         };
+        // A label stays with its data until that has moved.
+        let spec =
+            &spec.with_labels_at(self.state().into_iter().flat_map(|it| &it.data_moves.homes));
         let effects = data_at_risk(&self.specs, spec, inventory, swarm);
         effects
             .chunk_by(DataEffect::is_like)

@@ -365,6 +365,10 @@ const fn waits_for_service(reason: &Condition) -> bool {
             | Condition::ServiceBudget { .. }
             | Condition::WaitingForTasks { .. }
             | Condition::MovingTasks { .. }
+            | Condition::MovingData { .. }
+            | Condition::WaitingForMove { .. }
+            | Condition::WaitingForSuccessor { .. }
+            | Condition::RolloutRunning { .. }
             | Condition::PinningService { .. }
             | Condition::RestoringService { .. }
     )

@@ -67,13 +67,6 @@ pub fn drift(
                 format!("revision {} is committed", state.revision.short()),
             );
         }
-        for (label, home) in &state.data_moves.homes {
-            add(
-                Some(home),
-                Outdated,
-                format!("the label {label} moves with its data"),
-            );
-        }
         if let Some(why) = &state.paused {
             add(None, NotReady, format!("the cluster is paused: {why}"));
         }
@@ -239,6 +232,10 @@ fn pending_work(
     state: Option<&ClusterState>,
 ) -> Difference {
     let member = observed.member(address);
+    let mut homes = state.into_iter().flat_map(|state| &state.data_moves.homes);
+    if let Some((label, _)) = homes.find(|(_, home)| *home == address) {
+        return Outdated.because(format!("the label {label} moves with its data"));
+    }
     if let Some(why) = observed.why_outdated(member.newest()?, state, |_| true) {
         return Outdated.because(why.describe(observed.inventory.wording()));
     }
