@@ -201,7 +201,9 @@ impl<'a> Restore<'a> {
                 .find(|it| it.target == *target)
                 .ok_or_else(|| Error::NoPlace(target.clone()))?;
             let staging = Staging::next_to(&neighbour(place))?;
-            self.fetch_files(saved, &staging).await?;
+            staging
+                .sync_during(self.fetch_files(saved, &staging))
+                .await?;
             copies.push((place, staging));
         }
         Ok(copies)

@@ -1,10 +1,12 @@
 //! A new copy of some data, and its exchange with the old one. A restore over existing files would
 //! merge the two: a newer `-wal` file undoes a restored SQLite database.
 
+use std::cell::Cell;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use kit_system::atomic_file::{self, if_exists};
 use kit_system::{PathError, mounts};
@@ -14,6 +16,8 @@ use crate::{Error, Result};
 
 /// Start of the names of Kit's directories inside of data. Backups leave them out.
 pub(crate) const INSIDE_PREFIX: &str = ".kit-";
+
+const SYNC_EVERY: Duration = Duration::from_millis(250);
 
 /// A private directory on the file system of some data. It never has the old data, and is deleted
 /// when this value is dropped, or by the next attempt.
@@ -68,6 +72,26 @@ impl Staging {
     /// [`Self::sync`] for a thread that may block.
     pub(crate) fn sync_now(&self) -> Result<()> {
         sync(&File::open(&self.directory)?)
+    }
+
+    /// Writes the copy to the disk while `work` fills it. Linux would keep gigabytes in memory, and
+    /// the disk would be idle until [`Self::sync`].
+    pub(crate) async fn sync_during(&self, work: impl Future<Output = Result<()>>) -> Result<()> {
+        let is_over = Cell::new(false);
+        let work = async {
+            let result = work.await;
+            is_over.set(true);
+            result
+        };
+        // Linux reports a failed write only once, so no call is abandoned.
+        let sync = async {
+            while !is_over.get() {
+                tokio::time::sleep(SYNC_EVERY).await;
+                self.sync().await?;
+            }
+            Ok(())
+        };
+        tokio::try_join!(work, sync).map(drop)
     }
 
     /// Puts the copy into the place of the data. Returns where the old data is, if there was any.
