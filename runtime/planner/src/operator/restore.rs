@@ -128,7 +128,7 @@ pub fn hold_restored_manager<'a>(
     if let Workload::Services(services) = &swarm.workload
         && services
             .iter()
-            .all(|service| data_written_on(service, node).is_empty())
+            .all(|service| data_written_on(service, node, swarm).is_empty())
     {
         return None;
     }

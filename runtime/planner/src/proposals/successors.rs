@@ -80,7 +80,7 @@ fn homes_of<'a>(facts: &'a Facts<'_>, service: &'a SwarmService) -> impl Iterato
         .swarm
         .nodes
         .iter()
-        .filter(|node| !data_written_on(service, node).is_empty());
+        .filter(|node| !data_written_on(service, node, facts.swarm).is_empty());
     nodes
         .filter_map(|node| node.address.clone())
         .filter(|address| address.slot().is_none())

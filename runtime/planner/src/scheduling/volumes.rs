@@ -3,15 +3,19 @@
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Address, Approval, ClusterState, DataOwners, DiskRecord, LocalData, Node, Pin, Role, Spec,
-    SwarmService, Task, TaskState, VolumeSpec,
+    Address, Approval, Availability, ClusterState, DataOwners, DiskRecord, LocalData, Node, Pin,
+    Role, Spec, SwarmService, SwarmView, Task, TaskState, VolumeSpec,
 };
 
 use crate::scheduling::data::{DOCKER_DATA, DataEffect, DataFate, DataView, lives_on};
 use crate::scheduling::placement::unmet_on_new_node;
 
 /// Returns the places of the data that `service` has or had on `node`.
-pub(crate) fn data_written_on<'a>(service: &'a SwarmService, node: &Node) -> &'a [LocalData] {
+pub(crate) fn data_written_on<'a>(
+    service: &'a SwarmService,
+    node: &Node,
+    swarm: &SwarmView,
+) -> &'a [LocalData] {
     // Tasks that cannot start push the one that ran out of Docker's history.
     let failed = service
         .tasks
@@ -20,11 +24,26 @@ pub(crate) fn data_written_on<'a>(service: &'a SwarmService, node: &Node) -> &'a
     if lives_on(service, node)
         || service.used_nodes.contains(&node.id)
         || (!service.data.is_empty() && failed.count() >= Task::FAILURES_OF_A_LOOP)
+        || is_only_home(service, node, swarm)
     {
         service.data_on(&node.id)
     } else {
         &[]
     }
+}
+
+/// True if a service with data has no task, and can run only on `node`. Zero replicas delete its
+/// history, also in a stop for a backup, and a restored Swarm has no reports of volumes.
+fn is_only_home(service: &SwarmService, node: &Node, swarm: &SwarmView) -> bool {
+    let is_home = |other: &Node| {
+        other.id != node.id
+            && service.fits(other)
+            && (other.availability != Availability::Drain || service.used_nodes.contains(&other.id))
+    };
+    !service.data.is_empty()
+        && service.task_nodes().next().is_none()
+        && service.fits(node)
+        && !swarm.nodes.iter().any(is_home)
 }
 
 impl<'a> DataView<'a> {
@@ -100,7 +119,7 @@ impl<'a> DataView<'a> {
                     .any(|pinned| pinned == member);
             if nodes
                 .iter()
-                .any(|node| is_here(data_written_on(service, node)))
+                .any(|node| is_here(data_written_on(service, node, observed.swarm)))
                 || (may_have_run && is_here(&service.data))
             {
                 names.insert(service.name.clone());
