@@ -251,6 +251,13 @@ impl Simulation {
         {
             return;
         }
+        // Kit cannot prove whose node it is if a person demotes a manager that has only just joined.
+        if !node.votes
+            && self.wanted.managers().contains(address)
+            && self.history.may_rejoin.contains(address)
+        {
+            return;
+        }
         let balancer = node
             .machine
             .as_ref()
