@@ -164,6 +164,7 @@ impl Simulation {
                 for worker in self.failed_workers.clone() {
                     self.inject(&CloudFault::Kill(worker.clone()));
                     self.damage.note_hit(fault, &worker, self.at);
+                    self.note_event(Some(&worker));
                     self.without_docker.insert(worker);
                 }
             }
