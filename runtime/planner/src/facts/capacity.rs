@@ -103,6 +103,15 @@ impl<'s> Facts<'s> {
             && group.addresses().any(works)
     }
 
+    /// True if the update of `address` waits until one of its tasks has started on another node.
+    fn awaits_move(&self, address: &Address) -> bool {
+        self.observed.member(address).nodes.iter().any(|node| {
+            let mut services = self.swarm.workload.services().iter();
+            node.availability == Availability::Pause
+                && services.any(|service| service.is_leaving(&node.id))
+        })
+    }
+
     /// True if a wave is about to drain `node`, and its successor accepts tasks. So its slot brings
     /// no further room.
     pub(crate) fn is_replaced(&'s self, node: &Node) -> bool {
@@ -208,19 +217,21 @@ impl<'a> Capacity<'a> {
         let room = |node| once_labelled(node).unwrap_or_else(|| self.room_on(node));
         let mut rooms = Vec::from_iter(self.open_nodes().map(room));
         for template in self.templates.values() {
+            let mut waves = facts
+                .state
+                .waves()
+                .filter(|wave| wave.group == template.group.name);
+            let wave_waits =
+                waves.any(|wave| wave.addresses().any(|slot| facts.awaits_move(&slot)));
             for address in template.group.active_nodes() {
                 let nodes = &facts.observed.member(&address).nodes;
-                // The update of this node waits until a task has started on another one.
-                let is_left = |node: &&Node| {
-                    node.availability == Availability::Pause
-                        && facts
-                            .swarm
-                            .workload
-                            .services()
-                            .iter()
-                            .any(|service| service.is_leaving(&node.id))
-                };
-                if facts.prospect(&address) != Prospect::Coming || nodes.iter().any(is_left) {
+                let waits_with_wave = wave_waits
+                    && facts.state.wave_of(&address).is_some()
+                    && nodes.iter().any(|node| node.is_ready());
+                if facts.prospect(&address) != Prospect::Coming
+                    || facts.awaits_move(&address)
+                    || waits_with_wave
+                {
                     continue;
                 }
                 rooms.push(match nodes.first().filter(|_| address.slot().is_none()) {

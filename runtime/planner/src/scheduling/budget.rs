@@ -329,7 +329,10 @@ impl<'a> ServiceHealth<'a> {
                 .chain([node])
                 .filter(|node| self.service.fits(node)),
         );
-        if self.service.starts_first() && away >= all {
+        let stays = |other: &Node| other.id != node.id && wave.iter().all(|it| it.id != other.id);
+        if self.service.starts_first()
+            && (away >= all || (self.service.needs_room() && self.places(stays, 0) < self.running))
+        {
             return false;
         }
         self.most_per_node(all.saturating_sub(away))
