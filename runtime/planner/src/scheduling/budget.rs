@@ -65,6 +65,36 @@ pub fn service_health<'a>(
         .collect()
 }
 
+/// Takes room for the tasks that wait for a node, on the emptiest nodes that accept them. Docker
+/// places them as soon as a change opens such a node.
+pub(crate) fn reserve_for_waiting_tasks(services: &mut [ServiceHealth<'_>]) {
+    let Some(first) = services.first() else {
+        return;
+    };
+    let mut free = BTreeMap::clone(&first.free);
+    for health in services
+        .iter()
+        .filter(|health| health.service.reserved != Resources::NONE)
+    {
+        let reserved = health.service.reserved;
+        for _ in 0..health.unplaced {
+            let room = |node: &&Node| free[&node.id].room_for(reserved);
+            let Some(node) = health
+                .destinations()
+                .filter(|node| room(node) > 0)
+                .max_by_key(room)
+            else {
+                break;
+            };
+            free.insert(&node.id, free[&node.id].without(reserved));
+        }
+    }
+    let free = Arc::new(free);
+    for health in services {
+        health.free = Arc::clone(&free);
+    }
+}
+
 fn count<T>(items: impl Iterator<Item = T>) -> u32 {
     saturating_count(items.count())
 }

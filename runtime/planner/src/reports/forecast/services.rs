@@ -40,8 +40,9 @@ impl ServiceForecast {
         waits: impl Fn(&str) -> bool,
     ) -> Self {
         let leaving = Vec::from_iter(after.nodes.iter().filter(|node| leaving.contains(&node.id)));
-        let [now, later] = [before, after]
+        let [now, mut later] = [before, after]
             .map(|swarm| service_health(swarm, swarm.workload.services(), |_| false));
+        reserve_for_waiting_tasks(&mut later);
         let mut forecast = Self::default();
         for (health, later) in now
             .iter()
