@@ -7,7 +7,7 @@ use kit_model::{Availability, Node, NodeId, Resources, ServiceMode, Spec, SwarmV
 use serde::Serialize;
 
 use crate::observation::saturating_count;
-use crate::scheduling::budget::{ServiceHealth, service_health};
+use crate::scheduling::budget::{ServiceHealth, reserve_for_waiting_tasks, service_health};
 use crate::scheduling::data::shortened;
 use crate::scheduling::placement::{ends_with_demotion, new_nodes};
 
@@ -43,6 +43,11 @@ impl ServiceForecast {
         let [now, mut later] = [before, after]
             .map(|swarm| service_health(swarm, swarm.workload.services(), |_| false));
         reserve_for_waiting_tasks(&mut later);
+        let rivals = Vec::from_iter(
+            later
+                .iter()
+                .filter(|health| lacks_room(health, &leaving, spec)),
+        );
         let mut forecast = Self::default();
         for (health, later) in now
             .iter()
@@ -61,9 +66,12 @@ impl ServiceForecast {
             let places = has_node.then(|| later.places(stays, new_nodes));
             let staying = later.destinations().filter(|node| stays(node)).count();
             let of_settings = effect_of_eviction(health, &evicted, places, staying, waits);
-            let of_machines = effect_on(later, &leaving, new_nodes, spec, waits).or_else(|| {
-                effect_of_second_move(health, later, &evicted, &leaving, spec).filter(|_| !waits)
-            });
+            let of_machines = effect_on(later, &leaving, new_nodes, spec, waits)
+                .or_else(|| {
+                    effect_of_second_move(health, later, &evicted, &leaving, spec)
+                        .filter(|_| !waits)
+                })
+                .or_else(|| effect_of_rivals(later, &rivals, &leaving));
             match of_machines
                 .into_iter()
                 .chain(of_settings)
@@ -200,6 +208,42 @@ fn effect_of_second_move(
         staying.len()
     };
     effect_of_move(health, health.most_per_node(saturating_count(nodes)), "")
+}
+
+/// True if tasks of a service wait for room, now or while one of the `leaving` nodes is away.
+fn lacks_room(health: &ServiceHealth<'_>, leaving: &[&Node], spec: &Spec) -> bool {
+    let away = leaving
+        .iter()
+        .filter(|node| !gets_successor(node, spec))
+        .max_by_key(|node| health.tasks_on(&node.id));
+    let stays = |node: &Node| away.is_none_or(|away| away.id != node.id);
+    health.service.reserved != Resources::NONE
+        && health.service.mode != ServiceMode::Global
+        && health.places(stays, 0) < health.wanted
+}
+
+/// [`effect_on`] for a service that needs room on nodes for which the tasks of `rivals` wait. Those
+/// fill each node as soon as it returns.
+fn effect_of_rivals(
+    health: &ServiceHealth<'_>,
+    rivals: &[&ServiceHealth<'_>],
+    leaving: &[&Node],
+) -> Option<(String, bool)> {
+    let service = health.service;
+    if service.reserved == Resources::NONE
+        || leaving.iter().all(|node| health.tasks_on(&node.id) == 0)
+    {
+        return None;
+    }
+    let rival = rivals.iter().map(|rival| rival.service).find(|rival| {
+        rival.name != service.name && health.destinations().all(|node| rival.fits(node))
+    })?;
+    let effect = format!(
+        "({}) may lose its room to the waiting tasks of {}",
+        size_of(health),
+        rival.name
+    );
+    Some((effect, false))
 }
 
 /// True if the update of `node` creates the new machine before it drains this one.
