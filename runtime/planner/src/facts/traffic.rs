@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use kit_model::{
-    Address, MAX_PROBED_PORTS, Node, NodeId, NodeState, SwarmService, TaskState, TrafficReport,
+    Address, MAX_PROBED_PORTS, Node, NodeId, NodeState, ServiceMode, SwarmService, Task, TaskState,
+    TrafficReport,
 };
 
 use crate::facts::Facts;
@@ -66,6 +67,27 @@ impl<'s> Facts<'s> {
         nodes.filter(move |other| {
             other.address != node.address && self.floating_ip_of(other) == Some(ip)
         })
+    }
+
+    /// Returns a service with a host port whose task finds no room on an idle peer of `node`. That peer
+    /// cannot serve the port, so it gets the floating IP `ip` only if no better node has it.
+    pub(crate) fn proxy_without_room(&self, node: &Node, ip: IpAddr) -> Option<&'s SwarmService> {
+        let is_idle = |peer: &Node| {
+            peer.is_ready()
+                && !self.is_lost(peer)
+                && peer
+                    .address
+                    .iter()
+                    .all(|own| self.state.intent(own).is_none())
+        };
+        let waits = |task: &Task| {
+            task.state == TaskState::Unplaced
+                && self
+                    .peers(node, ip)
+                    .any(|peer| task.node.as_ref() == Some(&peer.id) && is_idle(peer))
+        };
+        let mut services = self.swarm.workload.services().iter();
+        services.find(|service| has_host_port(service) && service.tasks.iter().any(waits))
     }
 
     pub(crate) fn floating_ip_of(&self, node: &Node) -> Option<IpAddr> {
@@ -184,4 +206,9 @@ pub(crate) fn running_nodes(service: &SwarmService) -> impl Iterator<Item = &Nod
         .iter()
         .filter(|it| it.state == TaskState::Running);
     running.filter_map(|task| task.node.as_ref())
+}
+
+/// True for a global service that publishes a port with `mode: host`, as a reverse proxy does.
+pub(crate) fn has_host_port(service: &SwarmService) -> bool {
+    service.mode == ServiceMode::Global && service.ports.iter().any(|port| !port.is_ingress)
 }

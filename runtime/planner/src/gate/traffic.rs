@@ -20,7 +20,23 @@ impl<'s> Gate<'_, 's> {
         let needed = self
             .without_standby(disruption)
             .filter(|(node, ip)| self.facts.could_hold_ip(node) && !self.facts.awaits_reports(*ip));
-        Verdict::GiveWay.refuse(needed.map(|(_, ip)| Condition::NoStandby { ip }))
+        let Some((node, ip)) = needed else {
+            return Ok(());
+        };
+        let Some(proxy) = self.facts.proxy_without_room(node, ip) else {
+            return Err(Verdict::GiveWay.because(Condition::NoStandby { ip }));
+        };
+        let limit = disruption.member.group.service_timeout;
+        Verdict::GiveWay.refuse((!self.facts.state.guard.may_end).then(|| {
+            Condition::WaitingForRoom {
+                service: proxy.name.clone(),
+                tasks: 1,
+                is_overdue: self
+                    .facts
+                    .left(Timer::Unplaced, &proxy.name, limit)
+                    .is_zero(),
+            }
+        }))
     }
 
     /// A new leader has no reports, and must not take that for a node without the floating IP.

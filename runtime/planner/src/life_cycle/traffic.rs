@@ -9,24 +9,18 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use kit_model::{
-    Availability, Condition, GroupSpec, Node, Operation, ServiceMode, SwarmService, TrafficPlan,
-    Workload,
+    Availability, Condition, GroupSpec, Node, Operation, SwarmService, TrafficPlan, Workload,
 };
 
 use crate::builder::PlanBuilder;
 use crate::facts::Facts;
 use crate::facts::member::MemberContext;
-use crate::facts::traffic::{Ports, running_nodes};
+use crate::facts::traffic::{Ports, has_host_port, running_nodes};
 use crate::reconcile_state::timers::Timer;
 use crate::step::{StepResult, wait_until};
 
 fn runs(service: &SwarmService, node: &Node) -> bool {
     running_nodes(service).any(|id| *id == node.id)
-}
-
-/// True for a global service that publishes a port with `mode: host`, as a reverse proxy does.
-fn has_host_port(service: &SwarmService) -> bool {
-    service.mode == ServiceMode::Global && service.ports.iter().any(|port| !port.is_ingress)
 }
 
 /// Waits until the published ports answer on the new node of a member. Returns the failure once
