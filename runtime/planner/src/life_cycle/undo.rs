@@ -148,11 +148,12 @@ pub(super) fn restore_availability<'s>(
             .availability
             .is_some_and(|it| it != Availability::Active)
         && !node.is_recorded_as(address)
-        && !restricts(facts.spec)
-        && (facts
-            .specs
-            .get(&operation.revision)
-            .is_some_and(|it| restricts(it))
+        && (!restricts(facts.spec) || node.availability == Availability::Active)
+        && (restricts(facts.spec)
+            || facts
+                .specs
+                .get(&operation.revision)
+                .is_some_and(|it| restricts(it))
             || facts.last_good(address.group()).is_some_and(restricts))
     {
         plan.state_mut().operation(address)?.availability = Some(Availability::Active);
