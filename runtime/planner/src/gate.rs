@@ -278,6 +278,7 @@ impl<'s> Gate<'_, 's> {
             stops_are_over:      Begin | Drain | Settings | Evict, Update | Removal,
             standby_is_known:    Begin | Withdraw | Drain | Terminate | HandOver | Evict, Update | Removal,
             traffic_has_left:    Drain | Terminate | HandOver | Evict, Update | Removal,
+            port_stays_closed:   Terminate,                     Decided,
             demotion_has_room:   Demote,                        Removal,
             election_is_safe:    Begin | Demote | HandOver,     Update | Removal,
             node_is_drained:     Terminate,                     Update | Removal | Decided,

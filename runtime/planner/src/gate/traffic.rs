@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kit_model::{Address, Availability, Condition, Machine, Node, TaskState};
+use kit_model::{Address, Availability, Condition, Machine, Node, OperationKind, Phase, TaskState};
 
 use crate::facts::member::MemberContext;
 use crate::gate::{Disruption, Gate, Harm};
@@ -137,6 +137,24 @@ impl<'s> Gate<'_, 's> {
                 port: readiness.port,
             }
         })
+    }
+
+    /// A drained node may restart before its termination arrives. Without a leader that gives orders,
+    /// it then opens its readiness port.
+    pub(super) fn port_stays_closed(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let facts = self.facts;
+        let operation = facts.state.operations.get(&disruption.member.address);
+        let is_planned = operation.is_some_and(|it| {
+            it.kind != OperationKind::Repair
+                && it.phase == Phase::Terminate
+                && it.availability.is_some()
+        });
+        let report = disruption.node.and_then(|node| facts.traffic_of(node));
+        if is_planned && report.is_some_and(|report| !report.is_withdrawn) {
+            self.traffic_has_left(disruption)
+        } else {
+            Ok(())
+        }
     }
 
     /// Checks that no load balancer has connections to the machine of an open operation.
