@@ -47,7 +47,13 @@ impl ConsentArgs {
     ) -> Result<Option<Consent>, Failure> {
         console.flush()?;
         for name in &self.allow_data_loss {
-            if !review.forecast.losses().any(|loss| loss.owner == *name) {
+            if review
+                .forecast
+                .declinable_moves()
+                .any(|loss| loss.owner == *name)
+            {
+                console.warn(&format!("--allow-data-loss declines the move: {name} starts WITHOUT its data, unless another service with its label moves"));
+            } else if !review.forecast.losses().any(|loss| loss.owner == *name) {
                 console.warn(&format!(
                     "--allow-data-loss has no effect for {name}: the forecast names no such loss"
                 ));

@@ -103,6 +103,12 @@ pub enum Error {
         "the mount {0} is on a network file system, or overlaps other mounts, on only one of the members"
     )]
     OtherLayout(String),
+    #[error("{} does not exist, and Kit copies only writable local data: create it there", .0.display())]
+    NotCopied(PathBuf),
+    #[error("{} has data, and the old member has no such volume or directory: move it away", .0.display())]
+    OnlyOnTarget(PathBuf),
+    #[error("the copy has a link or a special file at {0}, where a mount begins")]
+    LinkedMount(String),
     #[error("{} has {} free, and needs {}", .path.display(), kit_model::short_size(*.free), kit_model::short_size(*.needed))]
     NoSpace {
         path: PathBuf,

@@ -229,7 +229,7 @@ async fn locate(
 }
 
 /// Follows the links in a path whose end need not exist.
-fn resolved(path: &Path) -> PathBuf {
+pub(crate) fn resolved(path: &Path) -> PathBuf {
     path.canonicalize()
         .unwrap_or_else(|_| match path.parent().zip(path.file_name()) {
             Some((parent, name)) => resolved(parent).join(name),

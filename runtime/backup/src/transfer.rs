@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use kit_model::{CopyProgress, DataService, TransferPhase, TransferState};
+use kit_model::{CopyProgress, TransferData, TransferPhase, TransferState};
 use kit_swarm::Engine;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional_with_sizes};
@@ -28,6 +28,7 @@ pub(crate) use self::data::measure;
 use self::receive::Receiver;
 use self::send::Sender;
 use self::wire::{BUFFER_BYTES, Wire, broken};
+use crate::places::resolved;
 use crate::sandbox::docker;
 use crate::{Error, Result, blocking};
 
@@ -69,7 +70,7 @@ pub type Status = Arc<Mutex<(TransferState, CopyProgress)>>;
 /// This member's end of one transfer. Dropping its work deletes the unfinished copy.
 pub struct End<'a> {
     pub engine: &'a Engine,
-    pub services: &'a [DataService],
+    pub wanted: &'a TransferData,
     pub link: &'a dyn Link,
     /// The phase in the cluster state.
     pub phase: watch::Receiver<TransferPhase>,
@@ -87,7 +88,7 @@ impl End<'_> {
         let sender = Arc::new(blocking(move || Ok(Sender::new(layout, status))).await?);
         let origin = data.origin()?;
         tokio::select! {
-            result = self.send_live(&data, &sender) => result?,
+            result = self.send_live(&data, &origin, &sender) => result?,
             () = self.reaches(TransferPhase::Stop) => {}
         }
         self.reaches(TransferPhase::Finish).await;
@@ -96,26 +97,20 @@ impl End<'_> {
         let finish = async {
             self.send_pass(&sender, true).await?;
             data.check_unused(&stopped).await?;
-            // Without a container, nothing keeps `docker volume prune` from the data.
-            if Data::find(self.engine, self.services, false)
-                .await?
-                .origin()?
-                != origin
-            {
-                return Err(Error::Changed);
-            }
+            data.check_origin(&origin).await?;
             self.status.lock().0 = TransferState::Verified;
             Ok(())
         };
         tokio::try_join!(finish, data.watch(&stopped)).map(drop)
     }
 
-    async fn send_live(&self, data: &Data<'_>, sender: &Arc<Sender>) -> Result<()> {
+    async fn send_live(&self, data: &Data<'_>, origin: &str, sender: &Arc<Sender>) -> Result<()> {
         let mut before = u64::MAX;
         loop {
             let begun = Instant::now();
             let sent = self.send_pass(sender, false).await?;
             data.check_no_stranger().await?;
+            data.check_origin(origin).await?;
             // A service may write faster than the network carries.
             if sent < SMALL_PASS || sent > before / 4 * 3 {
                 self.status.lock().0 = TransferState::CaughtUp;
@@ -135,10 +130,11 @@ impl End<'_> {
     ///
     /// # Errors
     /// If the disk is full, the copy differs, or a container uses its place.
-    pub async fn receive(&self, images: &[String], kept: &(dyn Fn(PathBuf) + Sync)) -> Result<()> {
+    pub async fn receive(&self, kept: &(dyn Fn(PathBuf) + Sync)) -> Result<()> {
         let data = self.data(true).await?;
         let stopped = data.wait_until_unused().await?;
-        for image in images {
+        data.check_binds(&self.wanted.binds)?;
+        for image in &self.wanted.images {
             if docker(self.engine, &["image", "inspect", image])
                 .await
                 .is_err()
@@ -147,7 +143,14 @@ impl End<'_> {
                 let _ = docker(self.engine, &["pull", "--quiet", image]).await;
             }
         }
-        let receiver = Arc::new(Mutex::new(Receiver::new(data.layout())));
+        let mut receiver = Receiver::new(data.layout());
+        receiver.binds = self
+            .wanted
+            .binds
+            .iter()
+            .map(|it| resolved(it.as_ref()))
+            .collect();
+        let receiver = Arc::new(Mutex::new(receiver));
         let receive_pass = || {
             let receiver = Arc::clone(&receiver);
             self.pass(move |wire| receiver.lock().pass(wire))
@@ -181,7 +184,7 @@ impl End<'_> {
         if *self.phase.borrow() != TransferPhase::Copy {
             return Err(Error::Restarted);
         }
-        let data = Data::find(self.engine, self.services, is_target).await?;
+        let data = Data::find(self.engine, &self.wanted.services, is_target).await?;
         data.check_no_stranger().await?;
         Ok(data)
     }

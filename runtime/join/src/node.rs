@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kit_model::{
-    BackupOrder, CaDigest, DataService, MachineFacts, NodeId, NotifierState, ProbeTargets,
-    StopStep, SwarmPin, Timestamp, TrafficOrder, TrafficReport, Transfer, TransferReport,
+    BackupOrder, CaDigest, MachineFacts, NodeId, NotifierState, ProbeTargets, StopStep, SwarmPin,
+    Timestamp, TrafficOrder, TrafficReport, Transfer, TransferData, TransferReport,
 };
 use kit_system::tls;
 use rustls::crypto::ring;
@@ -75,8 +75,7 @@ pub enum NodeAnswer {
     Backups(Box<BackupOrder>),
     /// The transfer of the sender, and whether it is the source.
     Transfer(Option<(Box<Transfer>, bool)>),
-    /// The services of a transfer with only their mounts, and their images.
-    TransferData(Vec<DataService>, Vec<String>),
+    TransferData(TransferData),
     /// From here on, the connection leads to this node.
     Relay(NodeId),
     /// The step of a stop is committed.

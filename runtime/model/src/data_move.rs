@@ -10,7 +10,8 @@ use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Address, ContentHash, Failures, NodeId, NodeSettings, Spec, SwarmService, Timestamp, short_size,
+    Address, ContentHash, DataService, Failures, NodeId, NodeSettings, Spec, SwarmService,
+    Timestamp, short_size,
 };
 
 /// Space for the labels that move, in bytes: about 25 of them. Further ones need a consent to the
@@ -32,6 +33,10 @@ pub struct DataMoves {
     /// Failed transfers in a row. A resume or a new revision resets them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failures: Option<Failures>,
+    /// True if this record is from a backup, so that the data may have moved since. A resume resets
+    /// it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restored: bool,
 }
 
 /// One attempt to copy data. Before [`TransferPhase::Start`], the removal of this record undoes it.
@@ -61,6 +66,16 @@ pub enum TransferPhase {
     Finish,
     /// The target is the home, and gets the labels.
     Start,
+}
+
+/// What the nodes of a transfer know of its services.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransferData {
+    /// Each has only its name and its mounts with data.
+    pub services: Vec<DataService>,
+    pub images: BTreeSet<String>,
+    /// Sources of all their bind mounts. Docker rejects a task on a node that lacks one.
+    pub binds: BTreeSet<String>,
 }
 
 /// Report of a node about its own end of a transfer.
@@ -128,6 +143,12 @@ pub enum MoveObstacle {
     LabelInUse(NodeLabel),
     #[display("a mount of {_0} is a device, or depends on the task or the node")]
     Mount(String),
+    #[display("the new member does not meet another constraint of {_0}")]
+    Constraint(String),
+    #[display("service {_0} has data at the same place, and no constraint on the label")]
+    Shared(String),
+    #[display("the Swarm was restored from a backup, and the new member may have newer data")]
+    Restored,
     #[display("{} attempts have failed; last error: {}", _0.count, _0.last)]
     Failed(Failures),
 }
@@ -214,7 +235,11 @@ impl DataMoves {
         let targets = new.unique_labels();
         for (label, home) in old.unique_labels() {
             let bytes: usize = self.homes.iter().chain([(&label, home)]).map(size).sum();
-            if targets.get(&label).is_some_and(|target| *target != home) && bytes <= MAX_LABEL_BYTES
+            // A later revision may name the successor of a removed member.
+            if targets
+                .get(&label)
+                .map_or(!new.contains(home), |target| *target != home)
+                && bytes <= MAX_LABEL_BYTES
             {
                 self.homes.entry(label).or_insert_with(|| home.clone());
             }

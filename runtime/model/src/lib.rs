@@ -86,8 +86,8 @@ pub use data_backup::{
     DataService, STOP_LEASE, ServiceStop, StopStep, SwarmOrder, TaskFile, short_size,
 };
 pub use data_move::{
-    CopyProgress, DataMoves, MoveObstacle, MoveStep, NodeLabel, Transfer, TransferPhase,
-    TransferReport, TransferState,
+    CopyProgress, DataMoves, MoveObstacle, MoveStep, NodeLabel, Transfer, TransferData,
+    TransferPhase, TransferReport, TransferState,
 };
 pub use difference::{Difference, Setting};
 pub use disks::{DataOwners, DiskRecord, JoinDrained};

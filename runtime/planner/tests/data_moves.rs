@@ -127,10 +127,17 @@ fn forecast_offers_the_move_and_needs_no_consent() {
 #[test]
 fn data_that_cannot_move_needs_a_consent() {
     let mut down = committed(&[]);
+    let mut restored = committed(&[]);
+    restored.state.data_moves.is_restored = true;
     source(&mut down).state = NodeState::Down;
     for mut cluster in [
         down,
         committed(&["label workers.1 db"]),
+        restored,
+        committed(&["swarm-service cron 0 volume=db ran@managers.m2"]),
+        committed(&[
+            "swarm-service log 1 volume=log requires=node.labels.db requires=node.labels.ssd",
+        ]),
         committed(&["swarm-service log 1 volume=log-{{.Task.Slot}} requires=node.labels.db"]),
     ] {
         assert!(forecast(&cluster).losses().any(|loss| loss.owner == "app"));
@@ -237,4 +244,53 @@ fn label_does_not_drive_other_data_off_the_target() {
             owners: vec!["wiki".to_owned()]
         }
     );
+}
+
+#[test]
+fn move_can_be_declined_unless_the_consent_has_another_use() {
+    assert_eq!(forecast(&committed(&[])).declinable_moves().count(), 1);
+    let mut cluster = committed(&[
+        "swarm-service files 1 bind=/srv running@managers.m2 ran@managers.m3 requires=node.labels.db",
+    ]);
+    cluster
+        .state
+        .approvals
+        .insert(kit_model::Approval::Replace {
+            address: M2.into(),
+            after: kit_model::Generation(99),
+        });
+    let forecast = forecast(&cluster);
+    assert!(forecast.losses().all(|loss| loss.is_old_copy));
+    assert_eq!(forecast.declinable_moves().count(), 0);
+    assert!(forecast.data_moves[0].replaces_copy && forecast.data_moves[0].is_on_root_disk);
+}
+
+#[test]
+fn services_keep_running_while_the_target_has_no_room() {
+    let mut cluster = committed(&[
+        "swarm-service big 1 reserves=0/900GiB running@managers.m2 requires=node.labels.db",
+    ]);
+    step(&mut cluster);
+    report(&mut cluster, [const { TransferState::CaughtUp }; 2]);
+    assert!(matches!(
+        cluster.plan().blocked[0].reason,
+        Condition::WaitingForRoom { .. }
+    ));
+}
+
+#[test]
+fn old_copy_is_not_deleted_if_the_tasks_do_not_start() {
+    let mut cluster = verified();
+    step(&mut cluster);
+    let losses = vec![DataLoss {
+        owner: "app".to_owned(),
+        address: M2.into(),
+        kind: LossKind::Deleted("i-1".into()),
+    }];
+    cluster.state.allow(&Consent {
+        losses,
+        ..Consent::default()
+    });
+    step(&mut cluster);
+    assert_eq!(cluster.state.guard.stopped.unwrap().address.as_str(), M2);
 }

@@ -141,15 +141,15 @@ impl<'a> Session<'a> {
     }
 
     async fn work(&self, engine: &Engine, steps: &Steps<'_>, is_source: bool) -> Result<(), Error> {
-        let (services, images) = loop {
+        let wanted = loop {
             match self.leader.ask(&NodeRequest::TransferData(self.id)).await {
-                Some(NodeAnswer::TransferData(services, images)) => break (services, images),
+                Some(NodeAnswer::TransferData(wanted)) => break wanted,
                 _ => sleep(COPYING_EVERY).await,
             }
         };
         let end = End {
             engine,
-            services: &services,
+            wanted: &wanted,
             link: self,
             phase: self.phase.subscribe(),
             status: Arc::clone(&self.status),
@@ -162,7 +162,7 @@ impl<'a> Session<'a> {
         };
         match is_source {
             true => end.send().await,
-            false => end.receive(&images, &kept).await,
+            false => end.receive(&kept).await,
         }
     }
 }

@@ -12,7 +12,7 @@ use kit_system::mounts;
 use serde_json::Value;
 use tokio::time::sleep;
 
-use crate::places::{Places, service_of, text};
+use crate::places::{Places, resolved, service_of, text};
 use crate::stop::{is_running, refuse};
 use crate::{Error, Result, blocking};
 
@@ -75,6 +75,31 @@ impl<'a> Data<'a> {
 
     pub(super) fn origin(&self) -> Result<String> {
         self.places.origin()
+    }
+
+    /// Fails if a directory is no longer the same, as after a restore. Without a container, nothing
+    /// keeps `docker volume prune` from the data either.
+    pub(super) async fn check_origin(&self, origin: &str) -> Result<()> {
+        let now = Self::find(self.engine, self.services, self.is_target).await?;
+        if now.origin()? == origin {
+            Ok(())
+        } else {
+            Err(Error::Changed)
+        }
+    }
+
+    /// Fails if the source of a bind mount is neither here nor part of the copy.
+    pub(super) fn check_binds(&self, binds: &BTreeSet<String>) -> Result<()> {
+        let is_missing = |bind: &&String| {
+            let path = resolved(bind.as_ref());
+            !bind.contains("{{")
+                && !path.exists()
+                && !self.places.all.iter().any(|it| path.starts_with(&it.path))
+        };
+        binds
+            .iter()
+            .find(is_missing)
+            .map_or(Ok(()), |bind| Err(Error::NotCopied(bind.into())))
     }
 
     async fn users(&self) -> Result<Vec<Value>> {
@@ -142,19 +167,31 @@ pub(super) fn root_of(layout: &Layout, path: &Path) -> Option<(String, PathBuf)>
     Some((name.clone(), path.strip_prefix(root).ok()?.to_owned()))
 }
 
-/// Returns the bytes on the disk of the files at `path`. It skips what it cannot read.
-pub(super) fn size_of(path: &Path) -> u64 {
+/// Returns the bytes of the files at `path`: on the disk, and with their holes. It skips what it
+/// cannot read.
+pub(super) fn size_of(path: &Path) -> (u64, u64) {
     let entries = walkdir::WalkDir::new(path).into_iter();
     let mut linked = BTreeSet::new();
     entries
         .filter_map(|entry| entry.ok()?.metadata().ok())
         .filter(|it| it.is_file() && (it.nlink() == 1 || linked.insert(it.ino())))
-        .map(|it| it.len().min(it.blocks() * 512))
-        .sum()
+        .fold((0, 0), |(stored, length), it| {
+            (
+                stored + it.len().min(it.blocks() * 512),
+                it.len().saturating_add(length),
+            )
+        })
 }
 
 /// Returns the size of the data of `services` in bytes.
 pub(crate) async fn measure(engine: &Engine, services: &[DataService]) -> Result<u64> {
     let places = Data::find(engine, services, false).await?.places;
-    blocking(move || Ok(places.outermost().iter().map(|it| size_of(&it.path)).sum())).await
+    blocking(move || {
+        Ok(places
+            .outermost()
+            .iter()
+            .map(|it| size_of(&it.path).1)
+            .sum())
+    })
+    .await
 }

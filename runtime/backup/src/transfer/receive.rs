@@ -29,6 +29,8 @@ const UNKNOWN: Hash = [0; _];
 
 pub(super) struct Receiver {
     layout: Layout,
+    /// Sources of all bind mounts, also read-only ones.
+    pub(super) binds: Vec<PathBuf>,
     /// That of the first pass.
     header: Option<Header>,
     /// One for each root.
@@ -37,6 +39,7 @@ pub(super) struct Receiver {
 }
 
 struct RootCopy {
+    place: PathBuf,
     staging: Staging,
     block_bytes: usize,
     /// Hashes of the first blocks of each file, as they were read back. The rest is a hole.
@@ -48,6 +51,7 @@ impl Receiver {
     pub(super) const fn new(layout: Layout) -> Self {
         Self {
             layout,
+            binds: Vec::new(),
             header: None,
             copies: Vec::new(),
             is_complete: false,
@@ -66,6 +70,7 @@ impl Receiver {
                     other => other,
                 })?;
             }
+            self.check_inner_mounts()?;
             self.is_complete = is_last;
             wire.send(&())?;
         }
@@ -87,6 +92,7 @@ impl Receiver {
         {
             return Err(Error::Protocol);
         }
+        self.check_others(&header)?;
         self.copies.clear();
         let mut needed = BTreeMap::<_, u64>::new();
         for (name, root) in &header.mounts {
@@ -103,6 +109,7 @@ impl Receiver {
                 *bytes = bytes.saturating_add(*header.roots.get(name).ok_or(Error::Protocol)?);
                 check_space(&staging.directory, *bytes)?;
                 self.copies.push(RootCopy {
+                    place: path.clone(),
                     staging,
                     block_bytes,
                     hashes: HashMap::new(),
@@ -111,6 +118,47 @@ impl Receiver {
             }
         }
         self.header = Some(header);
+        Ok(())
+    }
+
+    /// Checks the mounts that the source lacks. Old data must not run next to the new copies.
+    fn check_others(&self, header: &Header) -> Result<()> {
+        let is_copied = |path| {
+            root_of(&self.layout, path).is_some_and(|(root, _)| header.mounts.contains_key(&root))
+        };
+        for path in self.layout.values().filter(|path| !is_copied(path)) {
+            if !path.try_exists()? {
+                return Err(Error::NotCopied(path.clone()));
+            }
+            if !path.is_dir() || path.read_dir()?.next().is_some() {
+                return Err(Error::OnlyOnTarget(path.clone()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the way to a mount inside of a copy has a link, which Docker would follow.
+    fn check_inner_mounts(&self) -> Result<()> {
+        for copy in &self.copies {
+            let inner = self
+                .layout
+                .values()
+                .chain(&self.binds)
+                .filter_map(|path| path.strip_prefix(&copy.place).ok());
+            for part in inner.flat_map(Path::ancestors) {
+                if copy
+                    .staging
+                    .copy()
+                    .join(part)
+                    .symlink_metadata()
+                    .is_ok_and(|it| !it.is_dir() && !it.is_file())
+                {
+                    return Err(Error::LinkedMount(
+                        copy.place.join(part).display().to_string(),
+                    ));
+                }
+            }
+        }
         Ok(())
     }
 

@@ -58,14 +58,17 @@ impl Sender {
             roots: [].into(),
             mounts: [].into(),
         };
+        let mut total = 0;
         for (name, path) in &layout {
             let root = root_of(&layout, path);
             if root.as_ref().is_some_and(|(root, _)| root == name) {
-                header.roots.insert(name.clone(), size_of(path));
+                let (stored, length) = size_of(path);
+                header.roots.insert(name.clone(), stored);
+                total = length.saturating_add(total);
             }
             header.mounts.insert(name.clone(), root);
         }
-        let total = header.roots.values().sum();
+
         status.lock().1.total = total;
         header.block_bytes = ((total / USUAL_BLOCKS) as usize)
             .next_power_of_two()

@@ -259,3 +259,22 @@ fn source_cannot_write_outside_of_the_copy() {
         assert!(!ends.directory.path().join("escaped").exists());
     }
 }
+
+#[test]
+fn link_in_place_of_an_inner_mount_is_refused() {
+    let mut ends = ends();
+    symlink("/", ends.from.join("uploads")).unwrap();
+    ends.receiver.binds = vec![ends.to.join("uploads/etc")];
+    assert!(matches!(ends.pass(true), Err(Error::LinkedMount(_))));
+}
+
+#[test]
+fn mount_that_the_source_lacks_must_be_empty() {
+    let mut ends = ends();
+    ends.sender = sender(Layout::new());
+    assert!(matches!(ends.pass(false), Err(Error::NotCopied(_))));
+    fs::create_dir_all(ends.to.join("old")).unwrap();
+    assert!(matches!(ends.pass(false), Err(Error::OnlyOnTarget(_))));
+    fs::remove_dir(ends.to.join("old")).unwrap();
+    ends.pass(true).unwrap();
+}

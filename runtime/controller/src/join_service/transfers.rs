@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_join::{NodeAnswer, NodeRequest};
-use kit_model::{DataService, Leadership, NodeId, Transfer, TransferPhase, TransferReport};
+use kit_model::{Leadership, NodeId, Transfer, TransferData, TransferPhase, TransferReport};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -83,17 +83,22 @@ impl JoinService {
         if Transfer::hash_of(&moving) != transfer.services {
             return None;
         }
-        let (mut services, mut images) = (Vec::new(), Vec::new());
+        let mut data = TransferData::default();
         for service in moving {
             let definition = definitions.remove(&service.name)?;
-            images.extend(
-                definition.template["ContainerSpec"]["Image"]
-                    .as_str()
-                    .map(str::to_owned),
-            );
-            services.push(DataService::only_mounts(&definition.data));
+            let container = &definition.template["ContainerSpec"];
+            let binds = container["Mounts"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter(|it| it["Type"] == "bind");
+            data.binds
+                .extend(binds.filter_map(|it| Some(it["Source"].as_str()?.to_owned())));
+            data.images
+                .extend(container["Image"].as_str().map(str::to_owned));
+            data.services.push(definition.data.only_mounts());
         }
-        Some(NodeAnswer::TransferData(services, images))
+        Some(NodeAnswer::TransferData(data))
     }
 }
 

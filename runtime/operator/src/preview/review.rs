@@ -117,6 +117,7 @@ impl Operator {
             }
             review.shown.push(loss);
         }
+        review.shown.extend(forecast.declinable_moves());
         let is_new_revision = next.revision != state.revision;
         review.needs_consent.outage = forecast
             .outages()

@@ -216,6 +216,10 @@ impl<'s> PlanBuilder<'s> {
             .filter(|it| it.stops_services() && it.from == *home);
         let mut labels = BTreeMap::clone(&node.labels);
         for (label, _) in moves.homes.iter().filter(|(_, member)| *member == home) {
+            let is_rival = |other: &Node| other.id != node.id && label.is_in(&other.labels);
+            if self.facts.swarm.nodes.iter().any(is_rival) {
+                continue;
+            }
             set_own_label(
                 &mut labels,
                 label,

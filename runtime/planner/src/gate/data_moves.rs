@@ -7,6 +7,7 @@ use crate::gate::{Cause, Disruption, Gate, Harm};
 use crate::observation::members::ObservedState;
 use crate::scheduling::data::DataView;
 use crate::scheduling::data_moves::DataMove;
+use crate::scheduling::packing::Load;
 use crate::scheduling::placement::runs_with_data_on;
 use crate::step::{StepResult, Verdict, refuse, wait_for};
 
@@ -27,9 +28,12 @@ impl<'s> Gate<'_, 's> {
                     .iter()
                     .any(|it| facts.state.guard.may_leave(&it.name, address))
         };
-        let leaving = facts.data_moves.iter().find(|data| {
-            data.home == address && data.is_leaving() && (begins || is_removal || deletes(data))
-        });
+
+        let must_wait = is_removal || (begins && facts.moves_data_first(address));
+        let leaving = facts
+            .data_moves
+            .iter()
+            .find(|data| data.home == address && data.is_leaving() && (must_wait || deletes(data)));
         let transfer = self.decisions.next_state.data_moves.transfer.as_ref();
         let transfer = transfer
             .filter(|it| begins && (it.involves(address) || it.phase != TransferPhase::Copy));
@@ -81,6 +85,11 @@ impl<'s> Gate<'_, 's> {
         refuse((!is_open).then(|| Condition::WaitingForSuccessor {
             successor: transfer.to.clone(),
         }))?;
+        let load = Load::new(facts.swarm.workload.services());
+        let mut free = target
+            .ready_node()
+            .map(|node| load.free_on(node, node.resources))
+            .unwrap_or_default();
         for health in facts.services()? {
             let (own, service) = (health.service, health.service.name.clone());
             if !transfer.labels.iter().any(|label| label.is_needed_by(own)) {
@@ -89,6 +98,15 @@ impl<'s> Gate<'_, 's> {
             if own.stop.is_some() {
                 return Err(Condition::ServiceStopped { service }.into());
             }
+            let tasks = health.tasks_on(&disruption.target_node().id);
+            if free.room_for(own.reserved) < tasks && !facts.state.guard.may_end {
+                return Err(Verdict::AskPerson.because(Condition::WaitingForRoom {
+                    service,
+                    tasks,
+                    is_overdue: true,
+                }));
+            }
+            free = (0..tasks).fold(free, |free, _| free.without(own.reserved));
             if own.is_updating && health.unplaced == 0 {
                 return Err(Condition::RolloutRunning { service }.into());
             }

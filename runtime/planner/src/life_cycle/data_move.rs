@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use kit_model::{
     Address, Condition, CopyProgress, DataMoves, Failures, MoveObstacle, MoveStep, Node, NodeId,
-    ServiceChange, Transfer, TransferPhase, TransferReport, TransferState, plain_text,
+    ServiceChange, ServiceHarm, Transfer, TransferPhase, TransferReport, TransferState, plain_text,
     short_duration,
 };
 
@@ -23,7 +23,7 @@ use crate::gate::{Cause, Disruption, Harm, ServiceEdit};
 use crate::life_cycle::drain::edit_service;
 use crate::reconcile_state::timers::Timer;
 use crate::scheduling::data_moves::{DataMove, may_answer, only_node};
-use crate::step::StepResult;
+use crate::step::{StepResult, wait_until};
 
 /// Time for which a node may send no report. It learns of a transfer within 10 s.
 const MAX_SILENCE: Duration = Duration::from_secs(90);
@@ -31,6 +31,9 @@ const MAX_SILENCE: Duration = Duration::from_secs(90);
 /// Limit of the phases in which the services are stopped, in addition to the time to read the data.
 const MAX_STOP: Duration = Duration::from_mins(10);
 const SLOWEST_BYTES_PER_SECOND: u64 = 20 << 20;
+
+/// Limit of the time to read the data. Only the source knows its size.
+const MAX_READ: Duration = Duration::from_hours(6);
 
 /// Maximum length of the recorded error.
 const MAX_ERROR_CHARS: usize = 200;
@@ -70,7 +73,7 @@ pub(crate) fn move_data(plan: &mut PlanBuilder<'_>) {
     transfer.take_if(|open| !facts.data_moves.iter().any(|it| carries(open, it)));
     for data in facts.data_moves {
         let result = match open.filter(|open| carries(open, data)) {
-            Some(open) if open.phase == TransferPhase::Start => await_tasks(plan, data),
+            Some(open) if open.phase == TransferPhase::Start => await_tasks(plan, data, &open.from),
             Some(open) => continue_transfer(plan, data, open),
             None if data.is_leaving() => begin_transfer(plan, data),
             None => end_move(plan, data),
@@ -117,11 +120,7 @@ fn has_labels(data: &DataMove<'_>, node: &Node) -> bool {
 fn idle_node<'s>(facts: &'s Facts<'s>, member: &Address) -> Option<&'s Node> {
     let is_idle = facts.state.intent(member).is_none()
         && !facts.state.is_held(member)
-        && !facts
-            .state
-            .approvals
-            .iter()
-            .any(|it| it.restoration().is_some() && it.member() == *member);
+        && !facts.awaits_restore(member);
     only_node(facts.swarm, member)
         .filter(|node| is_idle && may_answer(node) && !facts.is_lost(node))
 }
@@ -275,7 +274,8 @@ fn check_transfer<'s>(
     };
     let source = check_end(&transfer.from, &transfer.nodes[0])?;
     check_end(&transfer.to, &transfer.nodes[1])?;
-    let limit = MAX_STOP + Duration::from_secs(progress.total / SLOWEST_BYTES_PER_SECOND);
+    let limit =
+        MAX_STOP + Duration::from_secs(progress.total / SLOWEST_BYTES_PER_SECOND).min(MAX_READ);
     if let Some(obstacle) = data.obstacle(facts.data_moves, facts.spec, facts.swarm, facts.state) {
         Err(Failure::Obstacle(obstacle))
     } else if transfer.services != Transfer::hash_of(&data.services) {
@@ -310,25 +310,39 @@ fn undo_transfer(plan: &mut PlanBuilder<'_>, transfer: &Transfer, failure: &Fail
     });
 }
 
-/// Ends the transfer once the tasks run at their new home, or their time is over. A removed source
-/// stays until then.
-fn await_tasks<'s>(plan: &mut PlanBuilder<'s>, data: &DataMove<'s>) -> StepResult {
+/// Ends the transfer once the tasks run at their new home, or their time is over. In that case, a
+/// person decides before the `source` or its disk is removed: it is the way back.
+fn await_tasks<'s>(
+    plan: &mut PlanBuilder<'s>,
+    data: &DataMove<'s>,
+    source: &Address,
+) -> StepResult {
     let facts = plan.facts;
     remove_former_pins(plan, data);
-    let is_short = facts.services()?.iter().any(|health| {
-        health.missing() > 0
+    let short = facts.services()?.iter().find(|health| {
+        (health.missing() > 0 || !facts.observed.is_healthy(data.home))
             && data
                 .labels
                 .iter()
                 .any(|label| label.is_needed_by(health.service))
     });
-    let limit = facts.member(data.home).group.service_timeout;
-    if is_short
-        && !facts
-            .left(Timer::Transfer, data.home.as_str(), limit)
-            .is_zero()
-    {
-        return Err(at_step(plan, data, MoveStep::Starting).into());
+    if let Some(health) = short {
+        let limit = facts.member(data.home).group.service_timeout;
+        wait_until(
+            facts.left(Timer::Transfer, data.home.as_str(), limit),
+            |_| at_step(plan, data, MoveStep::Starting),
+        )?;
+        if !facts.spec.contains(source)
+            || data
+                .services
+                .iter()
+                .any(|it| facts.state.guard.may_leave(&it.name, source))
+        {
+            plan.state_mut().guard.stopped.get_or_insert(ServiceHarm {
+                address: source.clone(),
+                shortage: health.shortage(),
+            });
+        }
     }
     plan.state_mut().data_moves.transfer = None;
     end_move(plan, data)

@@ -313,6 +313,7 @@ pub fn resume(
     let mut next = changeable(state)?;
     if *what == Resume::default() {
         next.paused = None;
+        next.data_moves.is_restored = false;
         retry_all(&mut next);
     }
     for address in chain!(

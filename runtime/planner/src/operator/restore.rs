@@ -110,6 +110,8 @@ pub fn begin_restore(state: &ClusterState, generation: Generation) -> ClusterSta
     next.maintenance.clear();
     next.paused_members.clear();
     next.drains.clear();
+    next.data_moves.transfer = None;
+    next.data_moves.is_restored = !next.data_moves.homes.is_empty();
     next.failures.clear();
     next.redeemed.clear();
     next.tokens_used.clear();

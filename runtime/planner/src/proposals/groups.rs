@@ -58,6 +58,8 @@ pub(crate) fn outdated_members<'s>(
 /// Replaces outdated managers one at a time, the leader last.
 pub(crate) fn update_managers<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSpec) {
     let mut outdated = outdated_members(plan, group);
+    // The target of that move may be waiting for its turn.
+    outdated.retain(|member| !plan.facts.moves_data_first(&member.address));
     // The next manager goes instead of a paused one.
     outdated.retain(|member| plan.gate().check_not_paused(&member.address).is_ok());
     outdated.retain(|member| match plan.gate().check_update_is_due(member) {

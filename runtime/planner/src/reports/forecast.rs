@@ -148,7 +148,7 @@ pub fn forecast(
         }
     }
     forecast.add_recorded_data(view.observed, state);
-    forecast.add_moves(view.observed, state);
+    forecast.add_moves(view, state);
     forecast.data.extend(view.replaced_data(state));
     forecast.data.sort();
     let managers = spec.manager_group().map_or(0, |group| group.count);

@@ -118,7 +118,8 @@ pub(super) fn lives_on(service: &SwarmService, node: &Node) -> bool {
 /// True if a service without tasks has a copy on the node with its label, and `node` lacks that.
 fn has_followed_label(service: &SwarmService, node: &Node, swarm: &SwarmView) -> bool {
     let mut copies = service.used_nodes.iter().filter_map(|id| swarm.node(id));
-    matches!(service.mode, ServiceMode::Job | ServiceMode::Replicated(0))
+    service.pin.is_none()
+        && service.task_nodes().next().is_none()
         && !service
             .constraints()
             .all(|it| it.allows_labels(&node.labels))

@@ -9,6 +9,8 @@ use kit_model::{
 };
 
 use crate::observation::node_settings::NO_TASKS;
+use crate::scheduling::data::lives_on;
+use crate::scheduling::placement::unmet_on_new_node;
 
 /// Number of failed transfers in a row after which Kit asks a person. Each may have been an outage.
 const MAX_FAILURES: u32 = 3;
@@ -83,6 +85,13 @@ pub(crate) const fn may_answer(node: &Node) -> bool {
     matches!(node.state, NodeState::Ready | NodeState::Unknown)
 }
 
+fn includes(outer: &LocalData, inner: &LocalData) -> bool {
+    match outer {
+        LocalData::Path(path) => inner.is_in(path),
+        LocalData::Volume(name) => outer == inner && !name.contains("{{"),
+    }
+}
+
 fn can_be_copied(data: &LocalData) -> bool {
     let (LocalData::Volume(name) | LocalData::Path(name)) = data;
     let mut templates = name.split("{{").skip(1);
@@ -134,12 +143,10 @@ impl DataMove<'_> {
             Some(MoveObstacle::SecondNode(label.clone()))
         } else if let Some(label) = of_target.find(has_same_name) {
             Some(MoveObstacle::LabelInUse(label.clone()))
-        } else if let Some(service) = self
-            .services
-            .iter()
-            .find(|it| !it.data.iter().all(can_be_copied))
-        {
-            Some(MoveObstacle::Mount(service.name.clone()))
+        } else if let Some(obstacle) = self.obstacle_of_services(target, spec, swarm) {
+            Some(obstacle)
+        } else if state.data_moves.is_restored {
+            Some(MoveObstacle::Restored)
         } else if source.ip.is_some() && source.ip == spec.ip_of(target) {
             Some(MoveObstacle::SameIp)
         } else if self.stays_paused(source, spec, state) {
@@ -152,6 +159,40 @@ impl DataMove<'_> {
                 .filter(|it| it.count >= MAX_FAILURES)
                 .map(MoveObstacle::Failed)
         }
+    }
+
+    fn obstacle_of_services(
+        &self,
+        target: &Address,
+        spec: &Spec,
+        swarm: &SwarmView,
+    ) -> Option<MoveObstacle> {
+        let later = spec.with_labels_at(self.labels.iter().map(|label| (label, target)));
+        for service in &self.services {
+            if !service.data.iter().all(can_be_copied) {
+                return Some(MoveObstacle::Mount(service.name.clone()));
+            }
+            if unmet_on_new_node(service, &later, target, true).is_some() {
+                return Some(MoveObstacle::Constraint(service.name.clone()));
+            }
+        }
+        // It would continue on the old copy, or lose its own data to the new one.
+        let shares = |other: &&SwarmService| {
+            let mut moving = self.services.iter().flat_map(|it| &it.data);
+            let mut ends = swarm.nodes_of(self.home).chain(swarm.nodes_of(target));
+            self.services.iter().all(|it| it.name != other.name)
+                && moving.any(|place| {
+                    other
+                        .data
+                        .iter()
+                        .any(|it| includes(it, place) || includes(place, it))
+                })
+                && ends.any(|node| {
+                    other.fits(node) && lives_on(other, node) && !other.data_on(&node.id).is_empty()
+                })
+        };
+        let other = swarm.workload.services().iter().find(shares)?;
+        Some(MoveObstacle::Shared(other.name.clone()))
     }
 
     /// True if tasks run on a node that is or will be paused. Docker checks no constraint there.

@@ -106,7 +106,7 @@ invariants! {
     "I29" "the data of a service deleted or left behind by Kit without consent" elsewhere;
     "I30" "a command of an operator that no fault justifies" elsewhere;
     "I31" "a paused member stopped, or a voter stopped while another one is paused" quorum::i31;
-    "I32" "a member that accepts tasks on an empty or older volume without consent" elsewhere;
+    "I32" "a member that accepts tasks on an empty or older volume without consent, or a move with lost rows or two writers" elsewhere;
     "I33" "a request that fails because of Kit without a forecast, or a floating IP without a node" elsewhere;
     "I34" "a task that waits for ten minutes below the group's maximum, or a node that leaves and returns under a constant load" elsewhere;
 }

@@ -25,14 +25,20 @@ impl Simulation {
                 }
                 MoveObstacle::SourcePaused => self.has_fault(FaultKind::Availability),
                 MoveObstacle::Failed(_) => has(FaultKind::breaks_machines),
-                // The label of an earlier move that the operator has given up.
-                MoveObstacle::SecondNode(_) => {
-                    self.has_given_up_data() || self.has_fault(FaultKind::Relabel)
+                // An earlier change of the label was no move, or the operator has given it up.
+                MoveObstacle::SecondNode(label) => {
+                    self.has_given_up_data()
+                        || self
+                            .history
+                            .specs
+                            .values()
+                            .any(|spec| !spec.unique_labels().contains_key(label))
                 }
-                MoveObstacle::LabelInUse(_) | MoveObstacle::Mount(_) => {
-                    self.has_fault(FaultKind::MoveData)
-                }
-                MoveObstacle::SameIp => false,
+                MoveObstacle::LabelInUse(_)
+                | MoveObstacle::Mount(_)
+                | MoveObstacle::Constraint(_)
+                | MoveObstacle::Shared(_) => self.has_fault(FaultKind::MoveData),
+                MoveObstacle::SameIp | MoveObstacle::Restored => false,
             },
             Condition::DataAtRisk { owners }
                 if owners.iter().any(|it| self.can_always_move(it)) =>

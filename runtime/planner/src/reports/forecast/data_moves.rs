@@ -3,12 +3,15 @@
 use std::fmt;
 use std::time::Duration;
 
-use kit_model::{Address, ClusterState, MoveObstacle, serde_millis, short_duration, short_size};
+use kit_model::{
+    Address, ClusterState, DataLoss, LossKind, MoveObstacle, serde_millis, short_duration,
+    short_size,
+};
 use serde::Serialize;
 
 use super::Forecast;
 use crate::observation::members::ObservedState;
-use crate::scheduling::data::{DataEffect, DataFate, shortened};
+use crate::scheduling::data::{DataEffect, DataFate, DataView, shortened};
 use crate::scheduling::data_moves::data_moves;
 
 /// Outage of a move without data: Docker's default restart delay, which covers Kit's own steps.
@@ -26,6 +29,10 @@ pub struct PlannedMove {
     pub to: Option<Address>,
     /// Why Kit cannot move it now. The forecast then names the data as left behind.
     pub obstacle: Option<MoveObstacle>,
+    /// True if the target is known to have data of these services.
+    pub replaces_copy: bool,
+    /// True if a bind mount arrives on a disk that ends with the target's machine.
+    pub is_on_root_disk: bool,
     /// `None` until [`Self::set_size`].
     pub bytes: Option<u64>,
     /// Estimate without the time in which the services stop and start. `None` without `bytes`.
@@ -42,9 +49,25 @@ impl PlannedMove {
 }
 
 impl Forecast {
+    /// Returns the losses with which an operator can decline the moves. A service with another loss
+    /// has none, because a consent to that one must not end its move.
+    pub fn declinable_moves(&self) -> impl Iterator<Item = DataLoss> {
+        let moves = self
+            .data_moves
+            .iter()
+            .filter(|it| !self.losses().any(|loss| it.services.contains(&loss.owner)));
+        moves.flat_map(|planned| {
+            planned.services.iter().map(|owner| DataLoss {
+                owner: owner.clone(),
+                address: planned.from.clone(),
+                kind: LossKind::LeftBehind,
+            })
+        })
+    }
+
     /// Adds the moves, and corrects the effects on their data.
-    pub(super) fn add_moves(&mut self, observed: &ObservedState<'_>, state: &ClusterState) {
-        let ObservedState { spec, swarm, .. } = *observed;
+    pub(super) fn add_moves(&mut self, view: DataView<'_>, state: &ClusterState) {
+        let ObservedState { spec, swarm, .. } = *view.observed;
         let all = data_moves(spec, swarm, state);
         for data in all.iter().filter(|it| !it.services.is_empty()) {
             let services = data.owners();
@@ -78,6 +101,23 @@ impl Forecast {
                 from: data.home.clone(),
                 to: data.target.cloned(),
                 obstacle,
+                replaces_copy: data
+                    .target
+                    .iter()
+                    .flat_map(|to| swarm.nodes_of(to))
+                    .any(|node| {
+                        // A transfer creates the volumes.
+                        state.data_moves.transfer.is_none()
+                            && data
+                                .services
+                                .iter()
+                                .any(|it| it.used_nodes.contains(&node.id))
+                    }),
+                is_on_root_disk: data.services.iter().flat_map(|it| &it.data).any(|place| {
+                    !view.volumes().any(|volume| {
+                        Some(&volume.member.address) == data.target && view.is_on(&volume, place)
+                    })
+                }),
                 bytes: None,
                 outage: None,
             });
@@ -97,7 +137,7 @@ impl fmt::Display for PlannedMove {
             write!(f, " to {to}")?;
         }
         match (&self.obstacle, self.bytes.zip(self.outage)) {
-            (Some(why), _) => write!(f, " is not possible: {why} [KIT7121]"),
+            (Some(why), _) => return write!(f, " is not possible: {why} [KIT7121]"),
             (None, Some((bytes, outage))) => write!(
                 f,
                 ", {}; outage: one restart and about {}",
@@ -108,6 +148,13 @@ impl fmt::Display for PlannedMove {
                 f,
                 ", size unknown; outage: one restart and the time to read the data"
             ),
+        }?;
+        if self.replaces_copy {
+            f.write_str("; the copy that is there now is renamed")?;
         }
+        if self.is_on_root_disk {
+            f.write_str("; a bind mount there is on the root disk, which ends with its machine")?;
+        }
+        Ok(())
     }
 }

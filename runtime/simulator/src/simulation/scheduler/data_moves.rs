@@ -185,15 +185,6 @@ impl Simulation {
             service.moved.copies.insert(target, rows);
         }
         service.data.add_home(&to.actual.address);
-        if service
-            .listed
-            .data
-            .iter()
-            .any(|it| matches!(it, LocalData::Volume(_)))
-        {
-            // Each node reports the names of its volumes.
-            service.listed.used_nodes.insert(to.listed.id.clone());
-        }
         let what = format!(
             "{} has a verified copy of the data of {}",
             to.actual.address, service.listed.name
@@ -213,6 +204,7 @@ impl Simulation {
             !it.listed.data.is_empty()
                 && it.listed.constraints().any(|it| it.node_label().is_some())
         }) {
+            self.report_copies(service, hosts);
             let before = std::mem::take(&mut service.moved.writers);
             let writes = |host: &&Host| {
                 let id = &host.listed.id;
@@ -247,6 +239,28 @@ impl Simulation {
             }
         }
         self.scheduler.services = services;
+    }
+
+    /// Each node reports the names of its volumes, also a new node on an old disk.
+    fn report_copies(&self, service: &mut RunningService, hosts: &HostsById) {
+        if service.moved.copies.is_empty()
+            || !service
+                .listed
+                .data
+                .iter()
+                .any(|it| matches!(it, LocalData::Volume(_)))
+        {
+            return;
+        }
+        for host in hosts.values().filter(|host| host.actual.healthy) {
+            if self
+                .disks_on(service, host)
+                .iter()
+                .any(|disk| service.moved.copies.contains_key(disk))
+            {
+                service.listed.used_nodes.insert(host.listed.id.clone());
+            }
+        }
     }
 
     fn check_writers(&mut self, service: &mut RunningService, writers: &[&Host]) {
@@ -309,7 +323,12 @@ impl Simulation {
     pub(in crate::simulation) fn can_always_move(&self, name: &str) -> bool {
         self.has_fault(FaultKind::MoveData)
             && self.scheduler.services.iter().any(|it| {
+                // After the loss of a node or a disk, an old copy may be the last one.
+                let is_lost = |(member, ..): &(Address, _, _)| self.may_have_lost_state(member);
+                let mut homes = self.wanted.unique_labels().into_values();
                 it.listed.name == name
+                    && !it.moved.last_row.iter().any(is_lost)
+                    && !homes.any(|home| self.may_have_lost_state(home))
                     && it.data.outcome == DataOutcome::Kept
                     && it
                         .listed
