@@ -390,6 +390,30 @@ impl Step {
         (summary.consistency != Consistency::Live, summary.taken_at)
     }
 
+    /// Fails if the service has left its member during the restore, which then hit the old copy.
+    async fn check_not_moved(&self, jobs: &DataJobs<'_>) -> Result<(), Failure> {
+        let name = &self.service.data.name;
+        let is_home = |homes: &Wanted| {
+            homes
+                .get(&self.member)
+                .is_some_and(|names| names.contains(name))
+        };
+        if !is_home(&jobs.layout.homes) {
+            return Ok(());
+        }
+        let homes = jobs.operator.data_layout().await?.homes;
+        match homes.iter().find(|(_, names)| names.contains(name)) {
+            Some((other, _)) if !is_home(&homes) => {
+                let (old, new) = (jobs.name_of(&self.member), jobs.name_of(other));
+                let why = format!(
+                    "{old}: it has moved to {new} since; repeat this with `--from {old} --on {new}`"
+                );
+                Err(Failure::new(DATA_NOT_RESTORED, why))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn shares_data_with(&self, other: &Self) -> bool {
         let mut pairs = self
             .service
@@ -418,6 +442,7 @@ impl Step {
                 .join("; ");
             console.print(&printable_line(&line))?;
         }
+        self.check_not_moved(jobs).await?;
         if jobs
             .layout
             .lost

@@ -57,6 +57,8 @@ enum Refusal {
     NoRepository,
     #[error("the Swarm has no such service with data")]
     NoService,
+    #[error("Kit moves data from or to this member; repeat the restore after that")]
+    Moving,
     #[error("no service that needs a backup fits this worker")]
     NoData,
     #[error(
@@ -236,6 +238,14 @@ impl JoinService {
             let fits_elsewhere = seen.swarm.nodes.iter().any(|other| {
                 other.id != node.id && service.fits(other) && !is_always_drained(other, &seen.spec)
             });
+            let transfer = &seen.state.data_moves.transfer;
+            if step == StopStep::Lock
+                && transfer
+                    .iter()
+                    .any(|it| it.stops_services() && it.involves(member))
+            {
+                return Err(Refusal::Moving);
+            }
             let must_wait =
                 data.turns
                     .lock()
