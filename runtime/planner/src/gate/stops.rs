@@ -29,26 +29,27 @@ impl<'s> Gate<'_, 's> {
                 .node(id)
                 .is_some_and(|node| node.state != NodeState::Down)
         };
-        let is_affected = |service: &SwarmService| {
-            let is_home = service.is_stopped_on(&node.id) || service.has_task_on(&node.id);
-            match is_home {
-                true => disruption.harm != Harm::Settings,
-                false => {
-                    service.mode != ServiceMode::Global
-                        && !service.fits(node)
-                        && may_stay(service, node, facts.spec)
-                }
-            }
-        };
-        let stopped = facts.swarm.workload.services().iter().find(|service| {
-            service
-                .stopped_nodes()
-                .any(|(node, is_locked)| !is_locked && is_up(node))
-                && is_affected(service)
+        let is_disturbed = |service: &SwarmService| {
+            disruption.harm != Harm::Settings
+                && (service.is_stopped_on(&node.id) || service.has_task_on(&node.id))
+                && service
+                    .stopped_nodes()
+                    .any(|(node, is_locked)| !is_locked && is_up(node))
                 && !facts
                     .left(Timer::Stopped, &service.name, PATIENCE)
                     .is_zero()
-        });
+        };
+        let is_attracted = |service: &SwarmService| {
+            matches!(disruption.harm, Harm::Settings | Harm::Evict)
+                && service
+                    .stopped_nodes()
+                    .any(|(home, _)| *home != node.id && is_up(home))
+                && service.mode != ServiceMode::Global
+                && !service.fits(node)
+                && may_stay(service, node, facts.spec)
+        };
+        let mut services = facts.swarm.workload.services().iter();
+        let stopped = services.find(|service| is_disturbed(service) || is_attracted(service));
         disruption
             .wait_if_begun()
             .refuse(stopped.map(|service| Condition::ServiceStopped {
