@@ -231,6 +231,9 @@ impl Machine<'_> {
             if let Some(node) =
                 kit_planner::hold_restored_manager(&mut paused, &swarm, &self.document.address)
             {
+                self.state_volume
+                    .set_held(true)
+                    .map_err(|error| StoreError::Unavailable(error.to_string()))?;
                 let drained = manager.drain_node(node).await;
                 drained.map_err(|error| StoreError::Unavailable(error.to_string()))?;
                 tokio::time::sleep(DRAIN_ARRIVES_WITHIN).await;

@@ -197,7 +197,13 @@ fn failed(why: impl ToString) -> Error {
 impl Cluster for Managers<'_> {
     async fn order(&self) -> Result<BackupOrder, Error> {
         match self.ask(&NodeRequest::Backups).await? {
-            NodeAnswer::Backups(order) => Ok(*order),
+            NodeAnswer::Backups(order) => {
+                // With only short jobs, no report may ever see a task.
+                if !order.is_held {
+                    let _ = StateVolume::at(&self.paths.state).set_held(false);
+                }
+                Ok(*order)
+            }
             _ => Err(failed("the leader has sent no settings")),
         }
     }
