@@ -344,6 +344,7 @@ async fn back_up_service(
 ) -> Result<StoredBackup> {
     let (engine, name, method) = (&member.engine, &source.name, Method::of(service)?);
     let places = &Places::find(engine, service, name, false).await?;
+    member.directories.check_whole(name)?;
     let origin = places.origin()?;
     let containers = engine.containers().await?;
     let task = tasks_of(service, &containers).remove(name);

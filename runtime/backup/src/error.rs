@@ -77,6 +77,8 @@ pub enum Error {
     NotGood(String, String),
     #[error("the backup has data for {0}, where the service mounts no local data now")]
     NoPlace(String),
+    #[error("a restore has replaced only a part of its data, as {} records; repeat that restore", .0.display())]
+    HalfRestored(PathBuf),
     #[error("{0}; the former data is back in its place")]
     ExchangeUndone(Box<Self>),
     #[error("{0}; only a part of the data is replaced, so repeat this restore")]

@@ -53,9 +53,21 @@ impl Directories {
         self.run.join("job")
     }
 
-    /// Returns the file that exists while the data of `service` may be half replaced.
-    pub(crate) fn exchanging(&self, service: &str) -> PathBuf {
-        self.state.join(format!("exchanging-{service}"))
+    /// Returns the file that exists while the data with this `name` may be half replaced.
+    pub(crate) fn exchanging(&self, name: &str) -> PathBuf {
+        self.state.join(format!("exchanging-{name}"))
+    }
+
+    /// Fails if a restore has ended during the exchange of the data with this `name`.
+    ///
+    /// # Errors
+    /// Also if the disk cannot be read.
+    pub fn check_whole(&self, name: &str) -> Result<()> {
+        let marker = self.exchanging(name);
+        match marker.try_exists()? {
+            true => Err(Error::HalfRestored(marker)),
+            false => Ok(()),
+        }
     }
 
     pub(crate) fn progress(&self) -> PathBuf {

@@ -123,7 +123,7 @@ impl<'a> Restore<'a> {
     async fn exchange(&self, stop: Stop<'_>, copies: &Copies<'_>) -> Result<Vec<String>> {
         stop.lock().await?;
         // The exchange never waits, so that nothing cancels it half way.
-        let marker = self.member.directories.exchanging(stop.service);
+        let marker = self.member.directories.exchanging(&self.backup.name);
         let was_whole = !marker.try_exists()?;
         atomic_file::replace(&marker, b"").map_err(PathError::at(&marker))?;
         let mut journal = Journal::default();
