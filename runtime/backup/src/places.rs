@@ -238,10 +238,10 @@ pub(crate) fn resolved(path: &Path) -> PathBuf {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    async fn places_of(sources: &[&str]) -> Places {
+    pub(crate) async fn places_of(sources: &[&str]) -> Places {
         let mounts = sources.iter().map(|source| DataMount {
             mount: Mount {
                 kind: MountKind::Bind,

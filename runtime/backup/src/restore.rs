@@ -107,6 +107,7 @@ impl<'a> Restore<'a> {
 
     async fn prepare(&self) -> Result<Copies<'_>> {
         let copies = self.fetch(|place| place.path.clone()).await?;
+        mounts_in(&self.places, &copies)?;
         // A load can succeed without an effect: Valkey overwrites a `dump.rdb` when it ends.
         if self.backup.summary.consistency == Consistency::Dump
             && let Some(sandbox) = self.check(&copies).await?
@@ -328,30 +329,55 @@ impl<'a> Restore<'a> {
     }
 
     async fn start(&self, context: &TaskContext, copies: &Copies<'_>) -> Result<Sandbox<'a>> {
-        let mut data: Vec<(&str, PathBuf)> = Vec::new();
-        for (outer, staging) in copies {
-            for place in &self.places.all {
-                let Ok(inside) = place.path.strip_prefix(&outer.path) else {
-                    continue;
-                };
-                let path: PathBuf = staging
-                    .copy()
-                    .components()
-                    .chain(inside.components())
-                    .collect();
-                if path
-                    .ancestors()
-                    .take_while(|it| *it != staging.directory)
-                    .any(Path::is_symlink)
-                {
-                    return Err(Error::NoPlace(place.target.clone()));
-                }
-                if !path.exists() {
-                    fs::create_dir_all(&path)?;
-                }
-                data.push((&place.target, path));
-            }
+        let data = mounts_in(&self.places, copies)?;
+        for (_, path) in data.iter().filter(|(_, path)| !path.exists()) {
+            fs::create_dir_all(path)?;
         }
         Sandbox::start(self.member, self.service, &self.backup.name, context, &data).await
+    }
+}
+
+/// Returns the path of each mount in the copies, by its target. Fails for a link on the way: Docker
+/// would follow it, and give the service another directory of this machine.
+fn mounts_in<'a>(places: &'a Places, copies: &Copies<'_>) -> Result<Vec<(&'a str, PathBuf)>> {
+    let mut data: Vec<(&str, PathBuf)> = Vec::new();
+    for (outer, staging) in copies {
+        for place in &places.all {
+            let Ok(inside) = place.path.strip_prefix(&outer.path) else {
+                continue;
+            };
+            let path: PathBuf = staging
+                .copy()
+                .components()
+                .chain(inside.components())
+                .collect();
+            if path
+                .ancestors()
+                .take_while(|it| *it != staging.directory)
+                .any(Path::is_symlink)
+            {
+                return Err(Error::NoPlace(place.target.clone()));
+            }
+            data.push((&place.target, path));
+        }
+    }
+    Ok(data)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::places::tests::places_of;
+
+    #[tokio::test]
+    async fn link_in_a_backup_cannot_redirect_a_nested_mount() {
+        let places = places_of(&["/absent/app", "/absent/app/uploads"]).await;
+        let directory = tempfile::tempdir().unwrap();
+        let staging = Staging::next_to(&directory.path().join("app")).unwrap();
+        fs::create_dir(staging.copy()).unwrap();
+        let copies = vec![(&places.all[0], staging)];
+        assert_eq!(mounts_in(&places, &copies).unwrap().len(), 2);
+        std::os::unix::fs::symlink("/", copies[0].1.copy().join("uploads")).unwrap();
+        assert!(mounts_in(&places, &copies).is_err());
     }
 }
