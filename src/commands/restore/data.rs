@@ -192,7 +192,12 @@ impl DataArgs {
         }
         let members = match &self.on {
             Some(member) => Ok(vec![member_of(member)?]),
-            None => default_members(name, &layout.lost, &layout.homes, self.from.is_some()),
+            None => default_members(
+                name,
+                &layout.lost,
+                &layout.homes,
+                self.from.is_some() || self.at.is_some(),
+            ),
         };
         let members = members.map_err(|several| {
             let names = several
@@ -327,7 +332,9 @@ fn default_members(
     };
     let (members, needs_one) = match having(lost) {
         held if held.is_empty() => (having(homes), true),
-        held => (held, has_one_source),
+        // A held member may have lost only an earlier copy.
+        held if has_one_source => ([held, having(homes)].concat(), true),
+        held => (held, false),
     };
     match needs_one && members.len() > 1 {
         true => Err(members),
@@ -562,5 +569,8 @@ mod tests {
         assert_eq!(default_members("db", &both, &none, false).unwrap().len(), 2);
         assert!(default_members("db", &none, &both, false).is_err());
         assert!(default_members("db", &both, &none, true).is_err());
+        let mut old = both;
+        let new = old.split_off(&Address::from("db.d2"));
+        assert!(default_members("db", &old, &new, true).is_err());
     }
 }
