@@ -58,7 +58,7 @@ pub(super) async fn follow(
         {
             let session = Session::new(&leader, &transfer);
             let work = async {
-                if let Err(error) = session.work(&engine, &steps, is_source).await {
+                if let Err(error) = session.work(paths, &engine, &steps, is_source).await {
                     steps.warn("move", format!("the copy of data has failed: {error}"));
                     session.status.lock().0 = TransferState::Failed(error.to_string());
                 }
@@ -140,13 +140,22 @@ impl<'a> Session<'a> {
         }
     }
 
-    async fn work(&self, engine: &Engine, steps: &Steps<'_>, is_source: bool) -> Result<(), Error> {
+    async fn work(
+        &self,
+        paths: &BootPaths,
+        engine: &Engine,
+        steps: &Steps<'_>,
+        is_source: bool,
+    ) -> Result<(), Error> {
         let wanted = loop {
             match self.leader.ask(&NodeRequest::TransferData(self.id)).await {
                 Some(NodeAnswer::TransferData(wanted)) => break wanted,
                 _ => sleep(COPYING_EVERY).await,
             }
         };
+        for service in &wanted.services {
+            super::data_jobs::directories(paths).check_whole(&service.name)?;
+        }
         let end = End {
             engine,
             wanted: &wanted,
