@@ -1146,6 +1146,7 @@ impl TestCluster {
                         words[2].split(',').map(str::to_owned).collect(),
                     ),
                     is_lost: has("lost"),
+                    restored_on: after("restored-on").map(Into::into),
                     predecessors: after("from")
                         .map(|home| (words[2].to_owned(), home.into()))
                         .into_iter()
