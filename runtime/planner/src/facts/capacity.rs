@@ -11,7 +11,7 @@ use kit_model::{
 use crate::facts::Facts;
 use crate::observation::node_settings::has_labels;
 use crate::reconcile_state::timers::Timer;
-use crate::scheduling::packing::{Demand, Load, Room, Template, can_spread, left_over};
+use crate::scheduling::packing::{Demand, Load, Room, Template, can_pack, can_spread, left_over};
 use crate::step::StepResult;
 
 /// Time for which tasks wait for a node that is down: the default `grace`, and a reboot. A group
@@ -281,7 +281,7 @@ impl<'a> Capacity<'a> {
             let mut services = self.facts.services().unwrap_or_default().iter();
             let (tasks, rooms) = self.without(&[]);
             // A removal that has begun goes on while some order fits.
-            (can_spread(tasks.clone(), &rooms) || left_over(tasks, rooms).is_empty())
+            (can_spread(tasks.clone(), &rooms) || can_pack(tasks, rooms))
                 && services.all(|it| !it.is_guarded() || it.why_ends(&ids, spec).is_none())
         })
     }

@@ -341,9 +341,24 @@ pub(crate) fn left_over<'a>(
     mut rooms: Vec<Room<'a>>,
 ) -> Vec<Demand<'a>> {
     tasks.sort_by_key(|task| Reverse(task.reserved));
-    tasks.retain(|task| {
-        let room = rooms.iter_mut().find(|room| room.takes(*task));
-        room.map(|room| room.add(*task)).is_none()
-    });
+    tasks.retain(|task| !add_to_first_fit(&mut rooms, *task));
     tasks
+}
+
+/// True if `rooms` take all `tasks` in a lucky order: those of [`left_over`] choose first.
+pub(crate) fn can_pack<'a>(tasks: Vec<Demand<'a>>, mut rooms: Vec<Room<'a>>) -> bool {
+    let left = left_over(tasks.clone(), rooms.clone());
+    let (first, others): (Vec<_>, Vec<_>) = tasks
+        .into_iter()
+        .partition(|task| left.iter().any(|it| it.service.name == task.service.name));
+    first
+        .into_iter()
+        .all(|task| add_to_first_fit(&mut rooms, task))
+        && left_over(others, rooms).is_empty()
+}
+
+/// Returns false if no room takes the task.
+fn add_to_first_fit<'a>(rooms: &mut [Room<'a>], task: Demand<'a>) -> bool {
+    let room = rooms.iter_mut().find(|room| room.takes(task));
+    room.map(|room| room.add(task)).is_some()
 }
