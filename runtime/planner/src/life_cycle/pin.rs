@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, Availability, Condition, Generation, Node, NodeId, Pin, ServiceChange, ServiceMode,
-    SwarmService,
+    Address, Availability, Condition, Generation, Node, NodeId, Operation, Phase, Pin,
+    ServiceChange, ServiceMode, SwarmService,
 };
 
 use crate::builder::PlanBuilder;
@@ -274,9 +274,14 @@ fn update_pin<'s>(
     };
     let nodes: BTreeMap<Address, NodeId> = pin.nodes.iter().filter_map(current).collect();
     let is_awaited = nodes.values().any(|id| is_awaited(facts, service, id));
-    let is_changing = nodes
-        .keys()
-        .any(|address| facts.spec.has_volume(address) && plan.operation(address).is_some());
+    // The operation of a member that is back may wait for a task that only the pin keeps from running.
+    let is_back = |operation: &Operation, node| {
+        operation.phase == Phase::Join && service.has_task_on(node) && lacks_placed_tasks(service)
+    };
+    let is_changing = nodes.iter().any(|(address, node)| {
+        facts.spec.has_volume(address)
+            && plan.operation(address).is_some_and(|it| !is_back(it, node))
+    });
     let (is_short, own_max) = (
         lacks_placed_tasks(service),
         pin.max_per_node.map(|_| pin.most_per_node),
