@@ -158,6 +158,7 @@ impl Simulation {
     fn is_constant_since(&self, time: Timestamp) -> bool {
         let is_earlier = |event: Timestamp| event + REACTION_TIME < time;
         is_earlier(self.cloud.elected_at())
+            && !self.scheduler.had_late_drain_since(time - REACTION_TIME)
             && self.begun_faults().all(|(fault, _, [start, end])| {
                 is_earlier(end)
                     || (fault.kind == FaultKind::Load && is_earlier(start) && self.at < end)
