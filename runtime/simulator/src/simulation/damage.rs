@@ -43,6 +43,11 @@ impl Damage {
         self.stall = if is_new { at } else { self.stall.start }..timeout.max(self.stall.end);
     }
 
+    /// True if a controller has waited for a lost answer after `time`.
+    pub(super) fn has_stalled_since(&self, time: Timestamp) -> bool {
+        self.stall.end > time
+    }
+
     /// Returns `time`, or the start of a stall that lasted until then.
     pub(super) fn before_stall(&self, time: Timestamp) -> Timestamp {
         if self.stall.end >= time {

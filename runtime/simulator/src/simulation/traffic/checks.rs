@@ -280,7 +280,8 @@ impl Simulation {
             (_, _, Some(balancer))
                 if !self
                     .damage
-                    .had(&[FaultKind::Throttle], at - DEREGISTER_TIMEOUT) =>
+                    .had(&[FaultKind::Throttle], at - DEREGISTER_TIMEOUT)
+                    && !self.damage.has_stalled_since(at - DEREGISTER_TIMEOUT) =>
             {
                 format!("{balancer} has connections to it")
             }
