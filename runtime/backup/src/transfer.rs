@@ -64,7 +64,7 @@ pub trait Link: Sync {
     async fn lost(&self);
 }
 
-/// What this end reports to the leader.
+/// Report of this end to the leader.
 pub type Status = Arc<Mutex<(TransferState, CopyProgress)>>;
 
 /// This member's end of one transfer. Dropping its work deletes the unfinished copy.
@@ -180,7 +180,7 @@ impl End<'_> {
     }
 
     async fn data(&self, is_target: bool) -> Result<Data<'_>> {
-        // The whole copy would be part of the outage, and nobody has watched the containers.
+        // The whole copy would be part of the outage, and the containers were not watched.
         if *self.phase.borrow() != TransferPhase::Copy {
             return Err(Error::Restarted);
         }

@@ -26,7 +26,7 @@ pub struct NodeLabel(String);
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DataMoves {
-    /// The member with the data of each. It keeps the label, whatever the revision says.
+    /// The member with the data of each. It keeps the label in any revision.
     pub homes: BTreeMap<NodeLabel, Address>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transfer: Option<Transfer>,
@@ -68,7 +68,7 @@ pub enum TransferPhase {
     Start,
 }
 
-/// What the nodes of a transfer know of its services.
+/// Services of a transfer, as its nodes know them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransferData {
     /// Each has only its name and its mounts with data.

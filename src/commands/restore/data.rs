@@ -227,14 +227,16 @@ impl DataArgs {
         wanted: &'a Wanted,
         layout: &DataLayout,
     ) -> BTreeMap<(&'a Address, Option<Address>), Vec<&'a String>> {
-        let given = self
+        let named_source = self
             .from
             .as_ref()
             .map(|member| member.first(&layout.spec.moves));
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for (member, services) in wanted {
             for name in services {
-                let source = given.as_ref().or_else(|| layout.predecessor(member, name));
+                let source = named_source
+                    .as_ref()
+                    .or_else(|| layout.predecessor(member, name));
                 groups
                     .entry((member, source.cloned()))
                     .or_default()

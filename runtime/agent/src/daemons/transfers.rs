@@ -163,7 +163,7 @@ impl<'a> Session<'a> {
             phase: self.phase.subscribe(),
             status: Arc::clone(&self.status),
         };
-        let kept = |path: PathBuf| {
+        let on_rename = |path: PathBuf| {
             steps.warn(
                 "move",
                 format!("the data that was here is now in {}", path.display()),
@@ -171,7 +171,7 @@ impl<'a> Session<'a> {
         };
         match is_source {
             true => end.send().await,
-            false => end.receive(&kept).await,
+            false => end.receive(&on_rename).await,
         }
     }
 }

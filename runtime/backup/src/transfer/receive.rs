@@ -31,7 +31,7 @@ pub(super) struct Receiver {
     layout: Layout,
     /// Sources of all bind mounts, also read-only ones.
     pub(super) binds: Vec<PathBuf>,
-    /// That of the first pass.
+    /// The value from the first pass.
     header: Option<Header>,
     /// One for each root.
     copies: Vec<RootCopy>,
@@ -165,15 +165,15 @@ impl Receiver {
     /// Puts the complete copies into their places. Returns where the former data is.
     pub(super) fn install(&mut self) -> Result<Vec<PathBuf>> {
         let (copies, mut journal) = (std::mem::take(&mut self.copies), Journal::default());
-        let kept = copies
+        let former_paths = copies
             .iter()
             .filter_map(|it| it.staging.exchange(&mut journal).transpose());
-        let kept: Result<Vec<PathBuf>> = kept.collect();
-        if kept.is_err() {
+        let former_paths: Result<Vec<PathBuf>> = former_paths.collect();
+        if former_paths.is_err() {
             journal.undo()?;
         }
         copies.iter().try_for_each(|it| it.staging.sync_now())?;
-        kept
+        former_paths
     }
 }
 
@@ -218,7 +218,7 @@ impl RootCopy {
                     open.push(path);
                 }
                 Item::Leave(attributes) => attributes.apply(&open.pop().ok_or(Error::Protocol)?)?,
-                // Docker would mount whatever a link in place of the volume names.
+                // Docker would mount the target of a link in place of the volume.
                 Item::Entry(_, Entry::Link(_) | Entry::Special(_), _) if open.is_empty() => {
                     return Err(Error::Protocol);
                 }

@@ -80,7 +80,7 @@ impl Sender {
         }
     }
 
-    /// Returns the bytes of content that it has sent. The last pass needs data that nobody changes.
+    /// Returns the bytes of content that it has sent. The last pass needs data that does not change.
     pub(super) fn pass(&self, mut wire: Wire, is_last: bool) -> Result<u64> {
         wire.send(&(&self.header, is_last))?;
         if wire.receive::<bool>()? {

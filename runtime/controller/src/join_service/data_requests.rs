@@ -528,7 +528,7 @@ fn ordered(service: &SwarmService, data: &DataService, node: &Node) -> Option<Da
     })
 }
 
-/// What the rest of the cluster means for the stop of a service on one node.
+/// State of the cluster that decides about the stop of a service on one node.
 #[derive(Clone, Copy)]
 struct Others {
     fits_elsewhere: bool,

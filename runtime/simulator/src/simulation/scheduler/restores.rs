@@ -21,7 +21,7 @@ type Contents = BTreeMap<Store, Timestamp>;
 pub(super) struct Backups {
     /// The newest one of each member.
     newest: BTreeMap<Address, Contents>,
-    /// What restores have written to each store.
+    /// Rows that restores have written to each store.
     restored: BTreeMap<Store, Contents>,
     /// The rows that the operator was promised. Later ones may be lost.
     promised: Contents,
