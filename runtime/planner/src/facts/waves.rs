@@ -55,9 +55,11 @@ impl<'s> Facts<'s> {
         let is_untouched = |address: &Address, generation: Generation| {
             let member = self.observed.member(address);
             let accepts = |node: &Node| node.is_ready() && node.availability != Availability::Drain;
+            // The removal of a new machine is a new wave, in the operation of its update.
+            let is_removed = !self.spec.contains(address) && self.state.wave_of(address).is_none();
             member.has_machine()
                 && member.live().all(|machine| {
-                    machine.ownership.generation < generation
+                    (machine.ownership.generation < generation || is_removed)
                         && member.node_of(machine).is_some_and(accepts)
                 })
         };
