@@ -116,7 +116,10 @@ impl<'a> Round<'a> {
                 }) {
                     self.sources.push(Source {
                         name: name.clone(),
-                        settings: self.ledger.settings_of(name, service),
+                        settings: self
+                            .member
+                            .directories
+                            .with_arrival(self.ledger.settings_of(name, service), service),
                         service: Some(service),
                     });
                 }

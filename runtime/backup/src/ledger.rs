@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use kit_model::{BackupFacts, Consistency, DataFacts, DataService, RevisionId, Timestamp};
-use kit_system::atomic_file;
+use kit_system::{atomic_file, private_directory};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Catalog, service_and_slot};
@@ -67,6 +67,32 @@ impl Directories {
         match marker.try_exists()? {
             true => Err(Error::HalfRestored(marker)),
             false => Ok(()),
+        }
+    }
+
+    /// Records that the data of `service` arrives with this transfer. That makes a backup due, also
+    /// if this member has a recent one from an earlier stay.
+    ///
+    /// # Errors
+    /// If the disk cannot be written.
+    pub fn note_arrival(&self, service: &str, transfer: Timestamp) -> Result<()> {
+        private_directory::create(&self.state)?;
+        let id = transfer.as_millis().to_string();
+        Ok(atomic_file::replace_unsynced(
+            &self.arrival(service),
+            id.as_bytes(),
+        )?)
+    }
+
+    fn arrival(&self, service: &str) -> PathBuf {
+        self.state.join(format!("arrival-{service}"))
+    }
+
+    /// Adds the last arrival of a running service to the hash of its `settings`.
+    pub(crate) fn with_arrival(&self, settings: String, service: &DataService) -> String {
+        match std::fs::read_to_string(self.arrival(&service.name)) {
+            Ok(id) if !service.is_idle => format!("{settings}-{id}"),
+            _ => settings,
         }
     }
 
@@ -280,6 +306,29 @@ mod tests {
             is_due
         });
         assert_eq!(attempts.collect_vec(), [0, 1, 3, 7, 15, 31]);
+    }
+
+    #[test]
+    fn data_that_moves_back_gets_a_backup() {
+        let root = tempfile::tempdir().unwrap();
+        let [run, state, cache] = ["run", "state", "cache"].map(|name| root.path().join(name));
+        let directories = Directories { run, state, cache };
+        let ledger = Ledger {
+            newest: vec![backup(0)],
+            ..Ledger::default()
+        };
+        let service = DataService::default();
+        let is_due = || {
+            ledger.is_due(
+                "db",
+                &directories.with_arrival(backup(0).settings, &service),
+                DAY,
+                minute(5),
+            )
+        };
+        assert!(!is_due());
+        directories.note_arrival(&service.name, minute(4)).unwrap();
+        assert!(is_due());
     }
 
     #[test]

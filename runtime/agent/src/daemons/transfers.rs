@@ -153,8 +153,12 @@ impl<'a> Session<'a> {
                 _ => sleep(COPYING_EVERY).await,
             }
         };
+        let directories = super::data_jobs::directories(paths);
         for service in &wanted.services {
-            super::data_jobs::directories(paths).check_whole(&service.name)?;
+            directories.check_whole(&service.name)?;
+            if !is_source {
+                directories.note_arrival(&service.name, self.id)?;
+            }
         }
         let end = End {
             engine,
