@@ -11,11 +11,11 @@ use kit_system::process::{MAX_FILE_BYTES, MAX_STDERR_BYTES, all_of, last_error_l
 use kit_system::{AnyError, codes};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 
-use crate::Failure;
 use crate::cluster::ClusterArgs;
 use crate::cluster::hosts::Access;
 use crate::output::progress::ProgressDisplay;
 use crate::output::timestamp;
+use crate::{Console, Failure};
 
 pub(crate) struct DataJobs<'a> {
     pub(crate) operator: &'a Operator,
@@ -107,6 +107,19 @@ impl<'a> DataJobs<'a> {
             .require(&self.layout.leader.clone(), &Job::RepositoryOf { member })
             .await?;
         outcome.repository.ok_or_else(|| no_repository(self.code))
+    }
+
+    /// Names the members whose repositories may have further backups of a service on `home`.
+    pub(crate) fn mention_former_homes(
+        &self,
+        service: &str,
+        home: &Address,
+        console: &mut Console,
+    ) {
+        for member in self.layout.former_homes(service, home) {
+            let member = self.name_of(&member);
+            console.warn(&format!("{service} has also run on {member}; the backups of that time need `--from {member}`"));
+        }
     }
 
     /// Fails with the `failures` of several jobs, if there are any.

@@ -65,6 +65,9 @@ impl DataArgs {
         let (mut rows, mut failures) = (Vec::new(), Vec::new());
         for (member, services) in self.selection(&jobs.layout)? {
             let outcome = self.run_on(&member, &services, &mut jobs).await?;
+            for name in services.iter().filter(|_| self.list) {
+                jobs.mention_former_homes(name, &member, console);
+            }
             let member = jobs.name_of(&member);
             failures.extend(
                 outcome

@@ -265,9 +265,17 @@ impl DataArgs {
                 Some(_) => Some(jobs.repository_of(source).await?),
                 None => None,
             };
+            for name in services.iter().filter(|_| from.is_none()) {
+                jobs.mention_former_homes(name, member, console);
+            }
             let listed = jobs.run(member, &Job::List { from: from.clone() }).await?;
             let (shown, now) = (jobs.name_of(member), jobs.operator.now().wall);
-            failures.extend(listed.failures.iter().map(|why| format!("{shown}: {why}")));
+            failures.extend(
+                listed
+                    .failures
+                    .iter()
+                    .map(|why| format!("{shown}{origin}: {why}")),
+            );
             for name in services.into_iter().filter(|_| listed.failures.is_empty()) {
                 let Some(service) = jobs.layout.definitions.get(name).cloned() else {
                     failures.push(format!(
@@ -282,7 +290,7 @@ impl DataArgs {
                 ) {
                     Ok(chosen) => chosen,
                     Err(error) => {
-                        failures.push(format!("{shown}: {error}"));
+                        failures.push(format!("{shown}{origin}: {error}"));
                         continue;
                     }
                 };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kit_model::{Address, Node, NodeId, Role, Spec, SwarmService, SwarmView};
+use kit_model::{Address, Node, NodeId, Role, ServiceMode, Spec, SwarmService, SwarmView};
 use kit_planner::RESTORE_PAUSE;
 use kit_swarm::ServiceDefinition;
 
@@ -62,6 +62,26 @@ fn was_assigned(service: &SwarmService, node: &NodeId) -> bool {
 }
 
 impl DataLayout {
+    /// Returns the other members with an old copy of a service that has one replica, on `home`. Any
+    /// node can report such a copy, so only a person may choose its backups.
+    #[must_use]
+    pub fn former_homes(&self, name: &str, home: &Address) -> BTreeSet<Address> {
+        let Ok(swarm) = &self.view.swarm else {
+            return BTreeSet::new();
+        };
+        swarm
+            .workload
+            .services()
+            .iter()
+            .filter(|service| {
+                service.name == name && matches!(service.mode, ServiceMode::Replicated(0 | 1))
+            })
+            .flat_map(|service| &service.used_nodes)
+            .filter_map(|node| swarm.node(node)?.address.clone())
+            .filter(|member| member != home)
+            .collect()
+    }
+
     /// Returns the dead member whose data of a service the new `member` waits for.
     #[must_use]
     pub fn predecessor(&self, member: &Address, service: &str) -> Option<&Address> {
