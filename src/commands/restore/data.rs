@@ -72,7 +72,7 @@ fn parse_choice(text: &str) -> Result<Choice, &'static str> {
         .or_else(ago);
     let seconds = time.and_then(|time| u64::try_from(time.as_second()).ok());
     let seconds = seconds.ok_or(
-        "expected the ID of a backup, a time such as 2026-11-24T19:30, or an age such as 2h",
+        "expected the ID of a backup, a time such as 2026-11-24T19:30, or an age such as 2h or 30min",
     )?;
     // A list shows whole seconds.
     Ok(Choice::Until(Timestamp::from_millis(seconds * 1000 + 999)))
@@ -383,7 +383,9 @@ async fn next_members(
             ));
             return None;
         }
-        display.waits_for(&format!("a ready node of {awaited}"));
+        display.waits_for(&format!(
+            "a ready node of {awaited}; `kitc status` says if that needs you"
+        ));
         tokio::time::sleep(POLL_EVERY).await;
         // A manager that joins may cause an election.
         if let Ok(layout) = jobs.operator.data_layout().await {
