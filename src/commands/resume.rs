@@ -70,6 +70,10 @@ impl Resume {
             }
             (false, _) => "resumed".to_owned(),
         })?;
+        if let Some(member) = what.address.as_ref().filter(|member| state.is_held(member)) {
+            let member = member.current(&console.moves);
+            console.warn(&format!("{member} still takes no task, because it has lost data; `kitc status` has the command"));
+        }
         notices::warn_if_on_hold(&operator, state.paused.as_deref(), console).await?;
         Ok(Exit::Success)
     }
