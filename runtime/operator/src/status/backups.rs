@@ -190,6 +190,8 @@ impl Report {
             for member in members.unique().filter(|_| !service.skips_backup) {
                 let facts = reported(&member);
                 let mut backup = BackupReport::new(Some(&service.name), &member, facts, every, now);
+                // A member with a new disk may not have read its repository yet.
+                backup.known &= backup.last_good.is_some() || !state.is_held(&member);
                 if schedule.is_none() {
                     backup.known = true;
                 } else if facts.is_none()
