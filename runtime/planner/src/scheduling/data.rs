@@ -389,7 +389,12 @@ pub fn data_at_risk(
             }) {
                 effect.fate = effect.fate.min(DataFate::LeftBehind);
             }
-            risks.extend(effect.is_loss().then_some(effect));
+            // Its service has moved away, and waits for another member.
+            let is_old_copy = effect.fate == DataFate::LeftBehind
+                && swarm.workload.services().iter().any(|service| {
+                    service.name == effect.owner && service.pin.is_none() && !service.fits(node)
+                });
+            risks.extend((effect.is_loss() && !is_old_copy).then_some(effect));
         }
     }
     risks.sort();
