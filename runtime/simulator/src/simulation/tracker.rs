@@ -449,8 +449,14 @@ impl Simulation {
     /// Records if a member serves: then its machine did not fail, and earlier requests had an
     /// effect.
     fn note_service(&mut self, address: &Address, serves: bool) {
+        let is_held = self
+            .history
+            .state
+            .as_ref()
+            .is_some_and(|state| state.is_held(address));
         if serves
             || (self.history.creations.contains_key(address) && self.has_ready_successor(address))
+            || (is_held && self.is_ready(address))
         {
             self.history.creations.remove(address);
         }
