@@ -203,7 +203,9 @@ impl Simulation {
                 .may_leave
                 .retain(|_, end| end.is_none_or(|end| self.at < end));
             for stopped in std::mem::take(&mut service.data.stopped) {
-                if service.data.may_move(&stopped) {
+                if service.data.may_move(&stopped)
+                    || self.has_given_up_successor(&service.data, &stopped)
+                {
                     continue;
                 }
                 let task = service
@@ -225,6 +227,14 @@ impl Simulation {
             }
         }
         self.scheduler.services = services;
+    }
+
+    /// True if a fault has ended the machine of `stopped`, and a consent names the next one.
+    fn has_given_up_successor(&self, data: &WrittenData, stopped: &StoppedTask) -> bool {
+        let newest = self.cloud.newest_machine(&stopped.address);
+        stopped.address.slot().is_none()
+            && self.damage.was_hit(&stopped.address, stopped.at)
+            && newest.is_some_and(|machine| data.given_up.contains_key(&machine.id))
     }
 
     /// True if another replica now uses the data of `stopped`, and only a fault or a consent has
