@@ -106,8 +106,16 @@ fn takes_over(facts: &Facts<'_>, service: &SwarmService, home: &Address, member:
     let is_given_up = facts.state.guard.may_leave(&service.name, home) && !has_backup;
     // A host may get the name of the one that it replaces.
     let keeps_host_name = is_removed && facts.inventory.self_reported;
+    // Two managers whose removal was taken back each return to their own volume.
+    let both_return = !is_removed
+        && facts
+            .observed
+            .member(member)
+            .volume()
+            .is_some_and(|volume| volume.formed);
     is_dead_home
         && has_spare_task
+        && !both_return
         && !is_given_up
         && unmet_on_new_node(service, facts.spec, member, keeps_host_name).is_none()
 }
