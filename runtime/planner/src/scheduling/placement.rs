@@ -196,8 +196,11 @@ pub(crate) fn needs_pin(
     swarm: &SwarmView,
     spec: &Spec,
 ) -> bool {
+    // Its owner may add nodes for the other replicas at any time.
+    let is_short = matches!(service.mode, ServiceMode::Replicated(replicas) if swarm.nodes.iter().filter(|it| service.fits_with(&it.id, &it.labels)).count() < replicas as usize);
     let could_take = |other: &Node| {
-        let is_full = service.max_per_node == Some(1) && service.has_task_on(&other.id);
+        let is_full =
+            service.max_per_node == Some(1) && service.has_task_on(&other.id) && !is_short;
         other.id != node.id
             && !is_full
             && (service.fits_with(&other.id, &other.labels) || may_stay(service, other, spec))
