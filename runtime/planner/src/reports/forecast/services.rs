@@ -58,7 +58,7 @@ impl ServiceForecast {
             let (new_nodes, waits) = (new_nodes(health.service, after, spec), waits(&name));
             let is_evicted = |node: &&Node| {
                 health.tasks_on(&node.id) > 0
-                    && (node.availability == Availability::Drain || !health.service.fits(node))
+                    && (node.availability == Availability::Drain || !later.service.fits(node))
             };
             let evicted = Vec::from_iter(after.nodes.iter().filter(is_evicted));
             let stays = |node: &Node| !spec.removes(node);
