@@ -522,9 +522,12 @@ impl ReconcileState {
     /// New machines need it for their volumes and tickets, and former ones to lose their traffic.
     pub(crate) fn discount_interruption(&mut self, now: Now) {
         let pause = now.since(self.observed_at.unwrap_or(now.boot));
-        for timer in [Timer::Joining, Timer::PortClosed, Timer::Operation] {
+        if pause > LONGEST_ROUND {
+            // No node has got an order in any part of that time.
+            self.timers.discount(Timer::PortClosed, pause);
+            self.timers.discount(Timer::Operation, pause);
             self.timers
-                .discount(timer, pause.saturating_sub(LONGEST_ROUND));
+                .discount(Timer::Joining, pause.saturating_sub(LONGEST_ROUND));
         }
     }
 
