@@ -77,6 +77,10 @@ pub(crate) fn demote_removed<'s>(
         return Ok(());
     }
 
+    if voter.is_healthy_voter() {
+        // A late reboot would meet a node that has given up its Raft state, and not yet its certificate.
+        facts.check_reboot_settled(address)?;
+    }
     let permit = admit_demotion(plan, member, voter, Cause::Removal)?;
     plan.start(address, OperationKind::Remove, &facts.spec.revision, 0)?;
     let operation = plan.state_mut().operation(address)?;
