@@ -216,6 +216,7 @@ impl Monitor {
             | NodeRequest::TransferData(_)
             | NodeRequest::Relay(_)
             | NodeRequest::Backups
+            | NodeRequest::NeededImages
             | NodeRequest::Stop { .. } => NodeAnswer::Refused,
         }
     }

@@ -1,6 +1,7 @@
 //! Requests of nodes that have joined. A node proves its identity with its own certificate of the
 //! Swarm, so it needs no join ticket, and follows a rotation of the CA.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
@@ -8,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kit_model::{
-    BackupOrder, CaDigest, MachineFacts, NodeId, NotifierState, ProbeTargets, StopStep, SwarmPin,
-    Timestamp, TrafficOrder, TrafficReport, Transfer, TransferData, TransferReport,
+    BackupOrder, CaDigest, ImageKey, MachineFacts, NodeId, NotifierState, ProbeTargets, StopStep,
+    SwarmPin, Timestamp, TrafficOrder, TrafficReport, Transfer, TransferData, TransferReport,
 };
 use kit_system::tls;
 use rustls::crypto::ring;
@@ -55,6 +56,8 @@ pub enum NodeRequest {
     TransferData(Timestamp),
     /// Asks to be connected with the other node of that transfer.
     Relay(Timestamp),
+    /// Asks for the images that it must not remove.
+    NeededImages,
 }
 
 /// Answer of a manager to a [`NodeRequest`].
@@ -78,6 +81,7 @@ pub enum NodeAnswer {
     TransferData(TransferData),
     /// From here on, the connection leads to this node.
     Relay(NodeId),
+    NeededImages(BTreeSet<ImageKey>),
     /// The step of a stop is committed.
     Done,
     /// The leader refuses a request about data. A later one may succeed if `is_temporary`.

@@ -32,6 +32,7 @@ mod event;
 mod facts;
 mod fields;
 mod identity;
+mod images;
 mod inventory;
 mod last_good;
 mod listing_pace;
@@ -99,6 +100,7 @@ pub use identity::{
     Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId,
     RevisionId, SnapshotId, Token, VolumeId, is_host_name,
 };
+pub use images::{ImageKey, familiar_image};
 pub use inventory::{
     Attachment, ClusterClaim, Details, HostProblem, HostWork, Inventory, LiveResource,
     LoadBalancer, Machine, MachineLogin, MachineState, OwnershipTags, Snapshot, TargetState,

@@ -23,6 +23,7 @@ mod engine;
 mod engine_facts;
 pub mod failpoints;
 mod identity;
+mod images;
 mod local_engine;
 mod manager;
 mod membership;

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use self::collector::Collector;
 use super::operator_keys::OperatorKeys;
-use super::{data_jobs, transfers};
+use super::{data_jobs, images, transfers};
 use crate::boot::{BootPaths, Steps, document_of};
 use crate::error::BootError;
 use crate::traffic::floating_ip::{self, Keepalived};
@@ -164,7 +164,7 @@ async fn send_facts(
             send(paths, &managers, group, &facts).await;
         }
         if must_prune(used, &limits) && is_due(&mut pruned, PRUNE_EVERY) {
-            prune_images(&engine, &mut steps).await;
+            images::prune(paths, &managers, &mut steps).await;
         }
         if begun.elapsed() < FIRST_REPORTS_FOR && limits.len() < managers.len() {
             sleep(FIRST_REPORTS_EVERY).await;
@@ -179,17 +179,6 @@ async fn send_facts(
         sleep(FIRST_REPORTS_EVERY).await;
         // The status names a new holder of the floating IP without delay.
         let _ = timeout_at(sent_at + REPORT_EVERY, floating_ip.changed()).await;
-    }
-}
-
-async fn prune_images(engine: &Engine, steps: &mut Steps<'_>) {
-    match engine.prune_images().await {
-        Ok(0) => {}
-        Ok(bytes) => {
-            let what = format!("removed unused images: {} MiB", bytes.div_ceil(1 << 20));
-            steps.did("prune-images", what);
-        }
-        Err(why) => steps.warn("prune-images", format!("cannot remove images: {why}")),
     }
 }
 

@@ -6,6 +6,7 @@
 mod boot_reports;
 mod data_requests;
 mod error;
+mod image_requests;
 mod listed_nodes;
 mod peer_events;
 mod refusals;
@@ -320,6 +321,9 @@ impl JoinHandler for JoinQueue {
         };
         if is_listed == Some(false) {
             return NodeAnswer::Refused;
+        }
+        if request == NodeRequest::NeededImages {
+            return service.needed_images().await.unwrap_or(NodeAnswer::Refused);
         }
         if let NodeRequest::Backups | NodeRequest::Stop { .. } = request {
             return service.answer_about_data(request, &sender.node, from).await;
