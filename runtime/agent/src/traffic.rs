@@ -60,6 +60,8 @@ pub(crate) struct Traffic {
     pub(crate) authorized_keys: Option<Vec<String>>,
     /// See [`TrafficOrder::has_transfer`].
     pub(crate) has_transfer: bool,
+    /// See [`TrafficOrder::pulls`].
+    pub(crate) pulls: BTreeSet<String>,
 }
 
 /// This node and its managers.
@@ -185,6 +187,7 @@ impl Traffic {
         if order.is_from_leader {
             self.port.set_wanted(order.serves);
             self.has_transfer = order.has_transfer;
+            self.pulls = order.pulls;
             self.authorized_keys = order.authorized_keys;
             (self.leader, self.probes) = (Some(manager), order.probes);
         }

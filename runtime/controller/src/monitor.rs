@@ -134,7 +134,7 @@ pub struct Monitor {
     /// Nodes that have reported as managers.
     managers: Mutex<BTreeSet<NodeId>>,
     notifier: Mutex<NotifierState>,
-    traffic: TrafficBoard,
+    pub(crate) traffic: TrafficBoard,
 }
 
 impl Monitor {
@@ -217,6 +217,7 @@ impl Monitor {
             | NodeRequest::Relay(_)
             | NodeRequest::Backups
             | NodeRequest::NeededImages
+            | NodeRequest::RegistryLogins
             | NodeRequest::Stop { .. } => NodeAnswer::Refused,
         }
     }

@@ -1,7 +1,7 @@
 //! The exchange between a controller and the nodes about traffic: their last reports, and the
 //! orders of its last plan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,7 +35,19 @@ struct Board {
     plan: Option<TrafficPlan>,
 }
 
+impl Board {
+    fn pulls_of(&self, node: &NodeId) -> BTreeSet<String> {
+        let pulls = self.plan.as_ref().and_then(|plan| plan.pulls.get(node));
+        pulls.cloned().unwrap_or_default()
+    }
+}
+
 impl TrafficBoard {
+    /// Returns the images that the last plan wants on `node`.
+    pub(crate) fn pulls_of(&self, node: &NodeId) -> BTreeSet<String> {
+        self.0.lock().pulls_of(node)
+    }
+
     pub(crate) fn set_plan(&self, plan: Option<&TrafficPlan>) {
         let mut board = self.0.lock();
         if board.plan.as_ref() != plan {
@@ -72,6 +84,7 @@ impl TrafficBoard {
             authorized_keys: None,
             has_transfer: plan.is_some_and(|plan| plan.transferring.contains(&node)),
             is_from_leader: plan.is_some(),
+            pulls: board.pulls_of(&node),
             readiness: readiness.flatten(),
             is_group_removed: readiness.is_none(),
             serves,

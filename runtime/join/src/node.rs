@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kit_model::{
-    BackupOrder, CaDigest, ImageKey, MachineFacts, NodeId, NotifierState, ProbeTargets, StopStep,
-    SwarmPin, Timestamp, TrafficOrder, TrafficReport, Transfer, TransferData, TransferReport,
+    BackupOrder, CaDigest, ImageKey, MachineFacts, NodeId, NotifierState, ProbeTargets,
+    RegistryLogins, StopStep, SwarmPin, Timestamp, TrafficOrder, TrafficReport, Transfer,
+    TransferData, TransferReport,
 };
 use kit_system::tls;
 use rustls::crypto::ring;
@@ -58,6 +59,8 @@ pub enum NodeRequest {
     Relay(Timestamp),
     /// Asks for the images that it must not remove.
     NeededImages,
+    /// Asks the leader for the logins of the images that it must pull.
+    RegistryLogins,
 }
 
 /// Answer of a manager to a [`NodeRequest`].
@@ -82,6 +85,7 @@ pub enum NodeAnswer {
     /// From here on, the connection leads to this node.
     Relay(NodeId),
     NeededImages(BTreeSet<ImageKey>),
+    RegistryLogins(RegistryLogins),
     /// The step of a stop is committed.
     Done,
     /// The leader refuses a request about data. A later one may succeed if `is_temporary`.

@@ -25,6 +25,8 @@ pub struct NodeContents {
     pub volumes: Vec<(String, Option<LocalData>)>,
     /// Mount points of network file systems.
     pub shared_paths: Vec<String>,
+    /// `None` from earlier versions, and until Docker has listed them.
+    pub images: Option<crate::NodeImages>,
 }
 
 /// Container outside of a service.
@@ -93,6 +95,7 @@ impl NodeContents {
         limit_size(&mut self.containers, MAX_LIST_BYTES);
         limit_size(&mut self.volumes, MAX_LIST_BYTES);
         limit_size(&mut self.shared_paths, MAX_LIST_BYTES);
+        self.images = self.images.map(crate::NodeImages::sanitized);
         self
     }
 }
@@ -106,7 +109,7 @@ pub(crate) fn limit_size<T: Serialize>(items: &mut Vec<T>, max_bytes: usize) {
 }
 
 impl SwarmView {
-    /// Adds the containers of each node, and the places of the services' data on it. A report counts
+    /// Adds the containers and images of each node, and the places of the services' data on it. A report counts
     /// only for its sender.
     pub fn add_contents(&mut self, mut reports: BTreeMap<NodeId, NodeContents>) {
         let Workload::Services(services) = &mut self.workload else {
@@ -144,6 +147,10 @@ impl SwarmView {
                 }
             }
         }
+        self.images = reports
+            .iter_mut()
+            .filter_map(|(node, report)| Some((node.clone(), report.images.take()?)))
+            .collect();
         let containers = reports
             .into_iter()
             .map(|(node, report)| (node, report.containers));

@@ -3,9 +3,22 @@
 //! A node reports only about itself. A false report can draw a task to a node that rejects it, make a
 //! service wait for a drained node, or stop an update. It deletes nothing.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use kit_graph::Secrets;
 use serde::{Deserialize, Serialize};
 
-use crate::ContentHash;
+use crate::repository::{expose, hide};
+use crate::{ContentHash, plain_text};
+
+/// Maximum number of names that a node reports: 6 kB. It lists those that the leader asks for first.
+pub const MAX_IMAGE_NAMES: usize = 400;
+
+/// Maximum length of a registry's error.
+const MAX_ERROR_CHARS: usize = 240;
+
+/// Maximum size of the errors in one report, in bytes. Further ones lose their text.
+const MAX_ERROR_BYTES: usize = 3 << 10;
 
 /// Length of an [`ImageKey`].
 const KEY_CHARS: usize = 12;
@@ -13,6 +26,47 @@ const KEY_CHARS: usize = 12;
 /// Short hash of the name of an image, the same for each spelling of that name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ImageKey(String);
+
+/// Report of a node about its images.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeImages {
+    pub present: BTreeSet<ImageKey>,
+    /// Recent answers of registries: to a pull, or for a present image to a request for its manifest.
+    pub pulls: BTreeMap<ImageKey, Result<(), String>>,
+}
+
+/// The values of `--with-registry-auth` by image, as for the header `X-Registry-Auth`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegistryLogins(
+    #[serde(serialize_with = "expose", deserialize_with = "hide")] pub Secrets,
+);
+
+impl NodeImages {
+    /// Limits the size, and removes characters that a terminal or a chat would interpret.
+    #[must_use]
+    pub fn sanitized(self) -> Self {
+        let mut room = MAX_ERROR_BYTES;
+        let mut clean = |why: String| {
+            let why = plain_text(&why, MAX_ERROR_CHARS);
+            room = room.saturating_sub(why.len());
+            if room > 0 {
+                why
+            } else {
+                "the pull has failed".to_owned()
+            }
+        };
+        Self {
+            present: self.present.into_iter().take(MAX_IMAGE_NAMES).collect(),
+            pulls: self
+                .pulls
+                .into_iter()
+                .take(MAX_IMAGE_NAMES)
+                .map(|(image, result)| (image, result.map_err(&mut clean)))
+                .collect(),
+        }
+    }
+}
 
 impl ImageKey {
     /// Returns the key of a reference, such as `nginx` or `nginx:1.29@sha256:…`.
@@ -47,6 +101,19 @@ pub fn familiar_image(image: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn error_of_a_node_cannot_control_a_terminal() {
+        let image = ImageKey::of("app");
+        let mut report = NodeImages::default();
+        report
+            .pulls
+            .insert(image.clone(), Err("denied\u{1b}[2J".to_owned()));
+        assert_eq!(
+            report.sanitized().pulls[&image],
+            Err("denied [2J".to_owned())
+        );
+    }
 
     #[test]
     fn references_get_the_spelling_of_the_engine() {

@@ -161,11 +161,11 @@ fn text_of(value: &Value, secrets: &Secrets) -> Option<SecretText> {
     }
 }
 
-fn expose<S: Serializer>(secrets: &Secrets, out: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn expose<S: Serializer>(secrets: &Secrets, out: S) -> Result<S::Ok, S::Error> {
     out.collect_map(secrets.iter().map(|(name, text)| (name, text.expose())))
 }
 
-fn hide<'de, D: Deserializer<'de>>(input: D) -> Result<Secrets, D::Error> {
+pub(crate) fn hide<'de, D: Deserializer<'de>>(input: D) -> Result<Secrets, D::Error> {
     let texts = BTreeMap::<String, String>::deserialize(input)?.into_iter();
     Ok(texts
         .map(|(name, text)| (name, SecretText::new(text)))

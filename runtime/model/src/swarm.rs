@@ -54,6 +54,9 @@ pub struct SwarmView {
     /// `workload` was read.
     #[serde(default)]
     pub containers: BTreeMap<NodeId, Vec<Container>>,
+    /// Images of the nodes that report them, if the services were read.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub images: BTreeMap<NodeId, crate::NodeImages>,
     /// Recent reports of nodes to the leader.
     #[serde(default)]
     pub traffic: BTreeMap<NodeId, TrafficReport>,

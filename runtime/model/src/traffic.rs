@@ -136,6 +136,9 @@ pub struct TrafficOrder {
     /// True if the node must ask for a [`crate::Transfer`].
     #[serde(default)]
     pub has_transfer: bool,
+    /// Images that the node must get. For one that it has, it only asks the registry.
+    #[serde(default)]
+    pub pulls: BTreeSet<String>,
 }
 
 /// Orders of one plan for all nodes.
@@ -151,6 +154,8 @@ pub struct TrafficPlan {
     pub taken_ips: BTreeSet<IpAddr>,
     /// See [`TrafficOrder::has_transfer`].
     pub transferring: BTreeSet<NodeId>,
+    /// See [`TrafficOrder::pulls`].
+    pub pulls: BTreeMap<NodeId, BTreeSet<String>>,
 }
 
 /// Faults of the routing mesh and of service discovery, as one node finds them without a probe.

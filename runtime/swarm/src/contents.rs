@@ -41,6 +41,7 @@ impl Engine {
         };
         let mut contents = NodeContents {
             containers: Vec::new(),
+            images: None,
             volumes: named.map(locate).collect(),
             shared_paths,
         };

@@ -14,6 +14,7 @@ use hyper::Request;
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use kit_graph::SecretText;
 use kit_model::{DockerApiVersion, StoreError};
 use kit_system::{AnyError, root_cause, slow};
 use parking_lot::Mutex;
@@ -288,10 +289,31 @@ impl Engine {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Value, EngineError> {
+        let bytes = self.send_raw(time_limit, path, body, None).await?;
+        // The update of a node has no body.
+        if bytes.is_empty() {
+            return Ok(Value::Null);
+        }
+        serde_json::from_slice(&bytes)
+            .map_err(|error| self.silent(format!("does not answer: {error}")))
+    }
+
+    /// Returns the whole body of an answer. `login` is for a registry.
+    pub(crate) async fn send_raw(
+        &self,
+        time_limit: Duration,
+        path: &str,
+        body: Option<&Value>,
+        login: Option<&SecretText>,
+    ) -> Result<Bytes, EngineError> {
         let version = self.negotiate_version(time_limit).await?;
         let exchange = async {
             let url = DockerApiVersion::set_in_url(Some(version), &format!("http://docker{path}"));
-            let request = Request::builder()
+            let mut request = Request::builder();
+            if let Some(login) = login {
+                request = request.header("X-Registry-Auth", login.expose());
+            }
+            let request = request
                 .method(if body.is_some() { "POST" } else { "GET" })
                 .uri(url.trim_start_matches("http://docker"))
                 .header("Host", "docker")
@@ -306,21 +328,22 @@ impl Engine {
             let answer = sender.send_request(request).await?;
             let status = answer.status();
             let bytes = answer.into_body().collect().await?.to_bytes();
-            // The update of a node has no body.
-            let answer = if bytes.is_empty() {
+            if status.is_success() {
+                return Ok(Ok(bytes));
+            }
+            let refusal = if bytes.is_empty() {
                 Value::Null
             } else {
                 serde_json::from_slice(&bytes)?
             };
-            Ok::<_, AnyError>((status, answer))
+            Ok::<_, AnyError>(Err(EngineError::Refused {
+                status: status.as_u16(),
+                message: refusal["message"].as_str().unwrap_or_default().to_owned(),
+            }))
         };
         self.in_time(time_limit, async {
             match exchange.await {
-                Ok((status, answer)) if status.is_success() => Ok(answer),
-                Ok((status, answer)) => Err(EngineError::Refused {
-                    status: status.as_u16(),
-                    message: answer["message"].as_str().unwrap_or_default().to_owned(),
-                }),
+                Ok(answer) => answer,
                 Err(error) => Err(self.silent(format!("does not answer: {error}"))),
             }
         })

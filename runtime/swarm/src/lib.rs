@@ -33,6 +33,7 @@ mod options;
 mod overlay;
 mod raft_data;
 mod raft_log;
+mod registry_logins;
 mod running_tasks;
 mod service_change;
 mod service_stop;
@@ -47,6 +48,7 @@ pub use engine::{
     is_no_leader_error,
 };
 pub use identity::{EngineStorage, Identity};
+pub use images::RegistryRefusal;
 pub use local_engine::{CommandError, EngineUnit, output_within, run_command};
 pub use manager::{ManagerEngine, SwarmError};
 pub use membership::{NodeAddresses, SwarmMembership};
@@ -54,5 +56,6 @@ pub use names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, UID_LABEL};
 pub use on_disk::{NodeOnDisk, data_path_on_disk, node_on_disk};
 pub use overlay::{DEFAULT_MTU, MTU_OPTION};
 pub use raft_log::{RaftError, committed_on_disk};
+pub use registry_logins::registry_logins;
 pub use running_tasks::RunningTask;
 pub use store::MAX_REVISION_BYTES;

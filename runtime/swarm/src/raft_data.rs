@@ -36,7 +36,7 @@ pub(crate) enum RaftDataError {
 /// If the files cannot be read, or nothing in them can be decrypted.
 pub(crate) fn find_map<T>(
     directory: &Path,
-    find: impl Fn(&[u8]) -> Option<T>,
+    mut find: impl FnMut(&[u8]) -> Option<T>,
 ) -> Result<Option<T>, RaftDataError> {
     let files = (0..MAX_TRIES)
         .map(|_| copy_files(directory))

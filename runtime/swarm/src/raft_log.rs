@@ -176,8 +176,21 @@ pub(crate) fn bytes_field(message: &[u8], wanted: u64) -> Option<&[u8]> {
     }
 }
 
-fn field(mut message: &[u8], wanted: u64) -> Option<Field<'_>> {
-    while !message.is_empty() {
+/// Returns each value of a repeated field.
+pub(crate) fn bytes_fields(message: &[u8], wanted: u64) -> impl Iterator<Item = &[u8]> {
+    fields(message).filter_map(move |(number, field)| match field {
+        Field::Bytes(bytes) if number == wanted => Some(bytes),
+        _ => None,
+    })
+}
+
+fn field(message: &[u8], wanted: u64) -> Option<Field<'_>> {
+    fields(message).find_map(|(number, field)| (number == wanted).then_some(field))
+}
+
+/// Returns the fields with their numbers, up to the first one of another wire type.
+fn fields(mut message: &[u8]) -> impl Iterator<Item = (u64, Field<'_>)> {
+    std::iter::from_fn(move || {
         let key = varint(&mut message)?;
         let field = match key & 7 {
             0 => Field::Number(varint(&mut message)?),
@@ -189,11 +202,8 @@ fn field(mut message: &[u8], wanted: u64) -> Option<Field<'_>> {
             }
             _ => return None,
         };
-        if key >> 3 == wanted {
-            return Some(field);
-        }
-    }
-    None
+        Some((key >> 3, field))
+    })
 }
 
 fn varint(bytes: &mut &[u8]) -> Option<u64> {

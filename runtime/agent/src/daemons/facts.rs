@@ -14,7 +14,7 @@ use kit_swarm::Engine;
 use kit_system::event_log::EventSink;
 use kit_system::{atomic_file, own_program};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use self::collector::Collector;
 use super::operator_keys::OperatorKeys;
@@ -43,6 +43,14 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum time between two removals of images. A disk may stay full for other reasons.
 const PRUNE_EVERY: Duration = Duration::from_mins(10);
 
+/// Orders of the managers that other tasks carry out.
+#[derive(Default)]
+struct Orders {
+    backups: watch::Sender<bool>,
+    transfer: watch::Sender<bool>,
+    images: images::Images,
+}
+
 /// Reports the facts of this machine to all managers and its traffic to the leader, until its `kitc`
 /// is replaced.
 ///
@@ -56,13 +64,14 @@ pub async fn report_facts(paths: BootPaths, events: Arc<dyn EventSink>) -> Resul
     let keepalived = paths.keepalived();
     let (order_ip, wanted_ip) = watch::channel(None);
     let (report_ip, ip_state) = watch::channel(None);
-    let (order_backups, has_repository) = watch::channel(false);
-    let (order_transfer, has_transfer) = watch::channel(false);
+    let orders = Orders::default();
+    let (has_repository, has_transfer) = (orders.backups.subscribe(), orders.transfer.subscribe());
     let warn = |why| steps().warn("floating-ip", why);
     tokio::select! {
-        () = send_facts(&paths, &document, steps(), &known_managers, &keys, ip_state, &order_backups) => {}
+        () = send_facts(&paths, &document, steps(), &known_managers, &keys, ip_state, &orders) => {}
         () = data_jobs::follow_schedule(&paths, steps(), has_repository) => {}
-        () = follow_traffic(&paths, steps(), &managers, &keys, &keepalived, &order_ip, &order_transfer) => {}
+        () = follow_traffic(&paths, steps(), &managers, &keys, &keepalived, &order_ip, &orders) => {}
+        () = orders.images.follow(&paths, &managers) => {}
         () = transfers::follow(&paths, steps(), &managers, has_transfer) => {}
         () = keepalived.follow(wanted_ip, &report_ip, warn) => {}
     }
@@ -77,7 +86,7 @@ async fn follow_traffic(
     keys: &OperatorKeys,
     keepalived: &Keepalived,
     floating_ip: &watch::Sender<Option<floating_ip::Wanted>>,
-    has_transfer: &watch::Sender<bool>,
+    orders: &Orders,
 ) {
     let file = paths.run.join("readiness.json");
     let (mut traffic, mut failure, mut saved) = (Traffic::resume(&file), None, None);
@@ -98,7 +107,8 @@ async fn follow_traffic(
             }
             failure = error;
             floating_ip.send_replace(traffic.floating_ip());
-            has_transfer.send_replace(traffic.has_transfer);
+            orders.transfer.send_replace(traffic.has_transfer);
+            orders.images.ordered.send_replace(traffic.pulls.clone());
             if let Some(wanted) = traffic.authorized_keys.take()
                 && let Err(why) = keys.follow(paths, &wanted).await
             {
@@ -127,12 +137,13 @@ async fn send_facts(
     known_managers: &watch::Sender<Vec<IpAddr>>,
     keys: &OperatorKeys,
     mut floating_ip: watch::Receiver<Option<floating_ip::State>>,
-    order_backups: &watch::Sender<bool>,
+    orders: &Orders,
 ) {
     let engine = Engine::at(&paths.socket);
     let mut collector = Collector::start(paths, document, &engine, &steps);
     let (mut pruned, mut was_heard) = (None, true);
     let begun = Instant::now();
+    let mut image_report = orders.images.report.subscribe();
     while !own_program::is_replaced() {
         if let Ok(known) = engine.known_managers().await
             && !known.is_empty()
@@ -146,6 +157,11 @@ async fn send_facts(
             .borrow_and_update()
             .map(floating_ip::State::facts);
         let used = facts.disks.iter().map(DiskFacts::percent).max();
+        if let Some(contents) = &mut facts.contents {
+            contents
+                .images
+                .clone_from(&image_report.borrow_and_update());
+        }
         let (group, sent_at) = (document.address.group(), Instant::now());
         let Answers {
             limits,
@@ -155,7 +171,7 @@ async fn send_facts(
         data_jobs::note_end_of_hold(paths, &engine).await;
         // Most slots have no data, and would only keep the leader busy.
         let is_member = document.address.slot().is_none();
-        order_backups.send_replace(
+        orders.backups.send_replace(
             has_repository && (is_member || data_jobs::may_have_data(paths, &engine).await),
         );
         // A new finding does not wait for the next report.
@@ -177,8 +193,13 @@ async fn send_facts(
         }
         was_heard = !limits.is_empty();
         sleep(FIRST_REPORTS_EVERY).await;
-        // The status names a new holder of the floating IP without delay.
-        let _ = timeout_at(sent_at + REPORT_EVERY, floating_ip.changed()).await;
+        tokio::select! {
+            () = sleep_until(sent_at + REPORT_EVERY) => {}
+            // The status names a new holder of the floating IP without delay.
+            _ = floating_ip.changed() => {}
+            // A drain may wait for this pull.
+            _ = image_report.changed() => {}
+        }
     }
 }
 

@@ -31,6 +31,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(10);
 
 pub(super) struct DataRequests {
     pub(super) manager: Arc<ManagerEngine>,
+    pub(super) logins: super::image_requests::LoginCache,
     /// The last observation, with its start. It is locked during the next one.
     seen: tokio::sync::Mutex<Option<(Instant, Arc<Seen>)>>,
     /// Start of the lease of each stop, by service and node.
@@ -124,6 +125,7 @@ impl DataRequests {
         Self {
             manager,
             seen: Default::default(),
+            logins: Default::default(),
             leases: Mutex::default(),
             turns: Mutex::default(),
             slots: Mutex::default(),

@@ -322,6 +322,12 @@ impl JoinHandler for JoinQueue {
         if is_listed == Some(false) {
             return NodeAnswer::Refused;
         }
+        if request == NodeRequest::RegistryLogins {
+            return service
+                .registry_logins(&sender.node)
+                .await
+                .unwrap_or(NodeAnswer::Refused);
+        }
         if request == NodeRequest::NeededImages {
             return service.needed_images().await.unwrap_or(NodeAnswer::Refused);
         }
