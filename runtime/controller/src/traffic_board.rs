@@ -37,7 +37,10 @@ struct Board {
 
 impl Board {
     fn pulls_of(&self, node: &NodeId) -> BTreeSet<String> {
-        let pulls = self.plan.as_ref().and_then(|plan| plan.pulls.get(node));
+        let pulls = self
+            .plan
+            .as_ref()
+            .and_then(|plan| plan.pulls.by_node.get(node));
         pulls.cloned().unwrap_or_default()
     }
 }

@@ -9,7 +9,7 @@ use kit_graph::Secrets;
 use serde::{Deserialize, Serialize};
 
 use crate::repository::{expose, hide};
-use crate::{ContentHash, plain_text};
+use crate::{Address, ContentHash, Node, NodeId, plain_text};
 
 /// Maximum number of names that a node reports: 6 kB. It lists those that the leader asks for first.
 pub const MAX_IMAGE_NAMES: usize = 400;
@@ -34,6 +34,28 @@ pub struct NodeImages {
     pub present: BTreeSet<ImageKey>,
     /// Recent answers of registries: to a pull, or for a present image to a request for its manifest.
     pub pulls: BTreeMap<ImageKey, Result<(), String>>,
+}
+
+/// The pulls that a plan orders, or that a forecast counts on.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ImagePulls {
+    /// See [`crate::TrafficOrder::pulls`].
+    pub by_node: BTreeMap<NodeId, BTreeSet<String>>,
+    /// Members and slots whose tasks wait for them.
+    pub waiting: BTreeSet<Address>,
+}
+
+impl ImagePulls {
+    /// Orders `image` on `nodes`, for the tasks of `address`.
+    pub fn order(&mut self, address: &Address, image: &str, nodes: &[&Node]) {
+        self.waiting.insert(address.clone());
+        for node in nodes {
+            self.by_node
+                .entry(node.id.clone())
+                .or_default()
+                .insert(image.to_owned());
+        }
+    }
 }
 
 /// The values of `--with-registry-auth` by image, as for the header `X-Registry-Auth`.

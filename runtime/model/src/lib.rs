@@ -100,7 +100,9 @@ pub use identity::{
     Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId,
     RevisionId, SnapshotId, Token, VolumeId, is_host_name,
 };
-pub use images::{ImageKey, MAX_IMAGE_NAMES, NodeImages, RegistryLogins, familiar_image};
+pub use images::{
+    ImageKey, ImagePulls, MAX_IMAGE_NAMES, NodeImages, RegistryLogins, familiar_image,
+};
 pub use inventory::{
     Attachment, ClusterClaim, Details, HostProblem, HostWork, Inventory, LiveResource,
     LoadBalancer, Machine, MachineLogin, MachineState, OwnershipTags, Snapshot, TargetState,

@@ -519,6 +519,19 @@ pub enum Condition {
         false => format!("pinning service {service} to the nodes with its data"),
     })]
     PinningService { service: String, is_updating: bool },
+    /// The tasks of a service stay until the nodes that would get them have answered, for `left` at most.
+    #[display("checking that other nodes can pull {image} for service {service}, {} at most", short_duration(*left))]
+    PullingImage {
+        service: String,
+        image: String,
+        left: Duration,
+    },
+    /// A service is about to get a [`crate::Pin`] for its image.
+    #[display("pinning service {service} to the nodes with its image: {why}")]
+    PinningToImage { service: String, why: String },
+    /// The tasks of a service can neither start on another node, nor wait for this one.
+    #[display("its change is on hold for service {service}: {why}")]
+    ImageUnavailable { service: String, why: String },
     #[display(
         "the Swarm leader waits for the rollout of service {service}, which cannot start a task; see `kitc docker service ps --no-trunc {service}`"
     )]
@@ -742,6 +755,8 @@ impl Condition {
             | Self::WaitingForTasks { .. }
             | Self::MovingTasks { .. }
             | Self::PinningService { .. }
+            | Self::PullingImage { .. }
+            | Self::PinningToImage { .. }
             | Self::RolloutRunning { .. }
             | Self::ServiceStopped { .. }
             | Self::ElectionUnsafe { .. }
@@ -753,7 +768,9 @@ impl Condition {
             Self::NotServing { .. } => ("KIT7102", NeedsAction),
             Self::NoSurge { .. } | Self::NoSuccessor { .. } => ("KIT7095", Other),
             Self::ServiceHarmed(_) => ("KIT7092", NeedsAction),
-            Self::ServiceWouldEnd { .. } => ("KIT7093", NeedsAction),
+            Self::ImageUnavailable { .. } | Self::ServiceWouldEnd { .. } => {
+                ("KIT7093", NeedsAction)
+            }
             Self::DataAtRisk { .. } | Self::DataKept { .. } => ("KIT7096", NeedsAction),
             Self::DataLost { .. } => ("KIT7110", NeedsAction),
             Self::MovingData { .. } | Self::WaitingForMove { .. } => ("KIT7120", Routine),

@@ -154,8 +154,7 @@ pub struct TrafficPlan {
     pub taken_ips: BTreeSet<IpAddr>,
     /// See [`TrafficOrder::has_transfer`].
     pub transferring: BTreeSet<NodeId>,
-    /// See [`TrafficOrder::pulls`].
-    pub pulls: BTreeMap<NodeId, BTreeSet<String>>,
+    pub pulls: crate::ImagePulls,
 }
 
 /// Faults of the routing mesh and of service discovery, as one node finds them without a probe.

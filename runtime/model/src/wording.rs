@@ -79,6 +79,9 @@ impl Condition {
             } => "Kit continues when it is detached",
             Self::IpHeldByUnmanaged { .. } => "Kit continues when the address is free",
             Self::MassFailure { .. } => "If the network is not the cause, order the repair",
+            Self::ImageUnavailable { .. } => {
+                "Kit tries again every 30s. Push the image, renew the login of the service, or load the image on another node"
+            }
             Self::PromotedByHand { .. } => "Demote it on a manager",
             Self::ServiceHarmed(_) => {
                 "The remaining machines stay. Go back with `kitc rollback`, or remove the cause and continue"

@@ -52,6 +52,9 @@ pub struct SwarmService {
     /// Version. An update must name it.
     pub version: u64,
     pub mode: ServiceMode,
+    /// Reference of its image, with the digest if Docker has resolved one.
+    #[serde(default)]
+    pub image: String,
     /// Value of [`BUDGET_LABEL`], as its owner wrote it.
     pub budget_label: Option<String>,
     /// Value of [`ORDER_LABEL`], as its owner wrote it.
@@ -102,7 +105,7 @@ pub struct SwarmService {
     pub tasks: Vec<Task>,
 }
 
-/// Temporary placement that keeps the tasks of a service on the nodes with their data. The task of
+/// Temporary placement that keeps the tasks of a service on the nodes with their data or image. The task of
 /// a drained node then waits for that node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pin {
@@ -116,6 +119,9 @@ pub struct Pin {
     /// Generation of the last operation that relies on it. Each one writes the service again, so
     /// that Docker refuses a late request to remove the pin.
     pub generation: Generation,
+    /// The image that only these nodes have, if that is the reason instead of data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -188,11 +194,11 @@ pub enum TaskState {
 }
 
 impl Pin {
-    /// Returns the members among its nodes.
+    /// Returns the members among its nodes that have data.
     pub fn members(&self) -> impl Iterator<Item = &Address> {
         self.nodes
             .iter()
-            .filter(|(key, node)| key.as_str() != node.as_str())
+            .filter(|(key, node)| self.image.is_none() && key.as_str() != node.as_str())
             .map(|(member, _)| member)
     }
 }
@@ -384,6 +390,20 @@ impl SwarmService {
             && self
                 .constraints()
                 .all(|constraint| constraint.allows_labels(labels))
+    }
+
+    /// Returns its image for messages: without the digest.
+    #[must_use]
+    pub fn image_name(&self) -> &str {
+        self.image
+            .split_once('@')
+            .map_or(&self.image, |(name, _)| name)
+    }
+
+    /// True if it has a [`Pin`] to the nodes with its image.
+    #[must_use]
+    pub fn is_pinned_to_image(&self) -> bool {
+        self.pin.as_ref().is_some_and(|pin| pin.image.is_some())
     }
 
     /// True if it has a [`Pin`] with this node.

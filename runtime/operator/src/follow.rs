@@ -201,6 +201,8 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>> {
             Condition::ServiceBudget { .. }
                 | Condition::WaitingForTasks { .. }
                 | Condition::PinningService { .. }
+                | Condition::PullingImage { .. }
+                | Condition::PinningToImage { .. }
                 | Condition::MovingTasks { .. }
                 | Condition::MovingData { .. }
                 | Condition::MoveBlocked { .. }

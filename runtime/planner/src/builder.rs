@@ -6,7 +6,8 @@ use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Address, BlockedCondition, Condition, NodeId, OperationKind, Plan, RevisionId, TrafficPlan,
+    Address, BlockedCondition, Condition, ImagePulls, NodeId, OperationKind, Plan, RevisionId,
+    TrafficPlan,
 };
 
 use crate::decisions::Decisions;
@@ -35,6 +36,8 @@ pub(crate) struct PlanBuilder<'s> {
     pub(crate) staying: BTreeSet<&'s NodeId>,
     /// Services whose pins the steps of this plan rely on.
     pub(crate) pinned: BTreeSet<&'s str>,
+    /// Orders for the images of tasks that are about to move.
+    pub(crate) pulls: ImagePulls,
 }
 
 impl<'s> PlanBuilder<'s> {
@@ -61,6 +64,7 @@ impl<'s> PlanBuilder<'s> {
             blocked: Vec::new(),
             staying: BTreeSet::new(),
             pinned: BTreeSet::new(),
+            pulls: ImagePulls::default(),
         }
     }
 

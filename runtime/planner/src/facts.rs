@@ -4,6 +4,7 @@
 pub(crate) mod capacity;
 mod data;
 pub(crate) mod groups;
+mod images;
 pub(crate) mod member;
 pub(crate) mod services;
 mod settings;

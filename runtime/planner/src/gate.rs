@@ -29,6 +29,7 @@ mod data;
 mod data_moves;
 pub(crate) mod ensembles;
 mod groups;
+mod images;
 mod scaling;
 mod service_edits;
 mod services;
@@ -277,6 +278,7 @@ impl<'s> Gate<'_, 's> {
             rollouts_are_over:   Begin | Drain | Evict,         Update | Removal,
             stops_are_over:      Begin | Drain | Settings | Evict, Update | Removal,
             standby_is_known:    Begin | Withdraw | Drain | Terminate | HandOver | Evict, Update | Removal,
+            images_are_ready:    Drain | Evict | MoveData,      Update | Removal,
             traffic_has_left:    Drain | Terminate | HandOver | Evict, Update | Removal,
             port_stays_closed:   Terminate,                     Decided,
             demotion_has_room:   Demote,                        Removal,

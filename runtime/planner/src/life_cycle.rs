@@ -23,6 +23,7 @@ pub(crate) mod drain;
 pub(crate) mod ensemble;
 pub(crate) mod hold;
 mod host;
+pub(crate) mod images;
 pub(crate) mod join;
 pub(crate) mod load_balancer;
 pub(crate) mod maintenance;

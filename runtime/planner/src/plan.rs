@@ -15,6 +15,7 @@ use crate::facts::Facts;
 use crate::life_cycle::data_move::move_data;
 use crate::life_cycle::demote::{demote_stale_voter, record_voters};
 use crate::life_cycle::drain::restore_services;
+use crate::life_cycle::images::prepare_images;
 use crate::life_cycle::load_balancer::update_targets;
 use crate::life_cycle::pin::{pin_to_held_members, update_pins};
 use crate::life_cycle::plan_member;
@@ -208,6 +209,7 @@ fn plan_workers(plan: &mut PlanBuilder<'_>) {
     update_targets(plan);
     take_snapshots(plan);
     discard_unfinished_machines(plan);
+    prepare_images(plan);
     restore_services(plan);
     pin_to_held_members(plan);
     update_pins(plan);

@@ -3,6 +3,7 @@
 pub(crate) mod budget;
 pub(crate) mod data;
 pub(crate) mod data_moves;
+pub(crate) mod images;
 pub(crate) mod packing;
 pub(crate) mod placement;
 pub(crate) mod volumes;

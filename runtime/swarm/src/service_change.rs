@@ -354,6 +354,7 @@ mod tests {
                 .collect(),
             max_per_node: (nodes.len() > 1).then_some(1),
             most_per_node: 1,
+            image: None,
             generation: kit_model::Generation(1),
         })
     }

@@ -191,6 +191,7 @@ fn service_of(
             .and_then(|version| version.index)
             .unwrap_or(0),
         mode,
+        image: container.image.unwrap_or_default(),
         budget_label: labels.remove(BUDGET_LABEL),
         order_label: labels.remove(ORDER_LABEL),
         scale_down_label: labels.remove(SCALE_DOWN_LABEL),

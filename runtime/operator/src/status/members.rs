@@ -370,6 +370,8 @@ const fn waits_for_service(reason: &Condition) -> bool {
             | Condition::WaitingForSuccessor { .. }
             | Condition::RolloutRunning { .. }
             | Condition::PinningService { .. }
+            | Condition::PullingImage { .. }
+            | Condition::PinningToImage { .. }
             | Condition::RestoringService { .. }
     )
 }

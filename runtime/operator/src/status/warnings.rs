@@ -147,7 +147,9 @@ fn service_warnings(swarm: &SwarmView) -> Vec<String> {
         {
             warnings.push(format!("service {name} has data in {data}, so Kit ignores its label {ORDER_LABEL}: the new task would start empty"));
         }
-        if service.pin.is_some() {
+        if service.is_pinned_to_image() {
+            warnings.push(format!("service {name} is pinned to the nodes that have {}, because another node cannot pull it. Kit removes the pin after the change of its node", service.image_name()));
+        } else if service.pin.is_some() {
             warnings.push(format!(
                 "service {name} is pinned to its data. Do not deploy it now: that removes the \
                  pin, and it may start empty on another node"

@@ -35,7 +35,7 @@ impl<'s> Gate<'_, 's> {
     }
 
     /// Returns the ready node of a disruption. An update never drains the only manager.
-    fn serving_node(&self, disruption: &Disruption<'_, 's>) -> Option<&'s Node> {
+    pub(super) fn serving_node(&self, disruption: &Disruption<'_, 's>) -> Option<&'s Node> {
         disruption.node.filter(|node| {
             node.is_ready()
                 && (disruption.harm == Harm::Evict

@@ -16,6 +16,7 @@ use crate::builder::PlanBuilder;
 use crate::facts::Facts;
 use crate::gate::ServiceEdit;
 use crate::life_cycle::drain::edit_service;
+use crate::life_cycle::images::release_image_pin;
 use crate::observation::saturating_count;
 use crate::scheduling::placement::{
     lacks_placed_tasks, may_stay, needs_pin, pin_in_place, runs_with_data_on,
@@ -173,6 +174,7 @@ pub(crate) fn update_pins(plan: &mut PlanBuilder<'_>) {
                 || !homes.any(|node| facts.may_leave(service, node)));
         match &service.pin {
             _ if plan.pinned.contains(service.name.as_str()) => {}
+            Some(pin) if pin.image.is_some() => release_image_pin(plan, service, pin),
             Some(pin) => update_pin(
                 plan,
                 service,

@@ -85,6 +85,7 @@ pub(crate) fn plan_traffic(plan: &PlanBuilder<'_>) -> TrafficPlan {
     };
     let mut orders = TrafficPlan {
         ports: facts.mesh_ports(),
+        pulls: plan.pulls.clone(),
         taken_ips: floating_ips.filter(is_taken).collect(),
         transferring: facts
             .state

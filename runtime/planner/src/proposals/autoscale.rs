@@ -359,7 +359,9 @@ fn why_ignored(service: &SwarmService, node: &Node) -> String {
         .as_ref()
         .map_or(node.id.as_str(), Address::as_str);
     let name = &service.name;
-    if service.pin.is_some() {
+    if service.is_pinned_to_image() {
+        "it waits for the node with its image".to_owned()
+    } else if service.pin.is_some() {
         "it waits for the node with its data".to_owned()
     } else if service.has_stale_task {
         format!(

@@ -60,6 +60,8 @@ pub(crate) enum Timer {
     Transfer,
     /// A node of a transfer has sent no report about it.
     Unreported,
+    /// The last plan has ordered pulls for the tasks of a member or slot.
+    Pulling,
 }
 
 /// Running timers by subject. One that an observation does not confirm ends.

@@ -343,6 +343,11 @@ impl Reconciler {
             me,
             now,
         );
+        for address in &planned.traffic.pulls.waiting {
+            timers
+                .timers
+                .confirm(Timer::Pulling, address.as_str(), 0, now);
+        }
         let timer_at = planned.next_timer.map(|left| now.boot + left);
         let expiry = timers.next_expiry(seen.begun.boot, &self.policy);
         self.idle_until = timer_at

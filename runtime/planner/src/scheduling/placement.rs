@@ -255,6 +255,7 @@ pub(crate) fn pin_in_place(
     }
     Pin {
         max_per_node: (nodes.len() > 1).then_some(1),
+        image: None,
         nodes,
         most_per_node,
         generation,

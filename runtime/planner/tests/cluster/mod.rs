@@ -13,7 +13,7 @@ use kit_model::{
     BootInstant, BootReport, BootStage, Call, CallId, Claim, ClusterState, ClusterUid, Consent,
     Container, ContentHash, ControllerIdentity, DrainHazard, EnsembleMember, EnsembleReport,
     EnsembleScripts, EnsembleSpec, EnsembleStage, Epoch, Failures, Generation, GroupSpec,
-    HostProblem, HostWork, Inventory, LeaseHolder, LeaseState, LoadBalancer, LocalData,
+    HostProblem, HostWork, ImageKey, Inventory, LeaseHolder, LeaseState, LoadBalancer, LocalData,
     MEMBER_LABEL, Machine, MachineId, MachineState, ManagerStatus, MemberSpec, NewNodeReason, Node,
     NodeId, NodeRole, NodeState, Now, Operation, OperationKind, Outcome, OwnershipTags, Phase,
     Plan, Policy, PublishedPort, Reachability, Readiness, RevisionId, Role, START_FIRST,
@@ -402,6 +402,7 @@ impl TestCluster {
         };
         let mut service = SwarmService::new(words[0], mode);
         service.was_placed = true;
+        service.image = format!("{}:1", words[0]);
         for word in &words[2..] {
             let (word, value) = word.split_once(['@', '=']).unwrap_or((word, ""));
             let (value, times) = value.split_once('*').unwrap_or((value, "1"));
@@ -439,6 +440,7 @@ impl TestCluster {
                         nodes: BTreeMap::new(),
                         max_per_node: None,
                         most_per_node: 2,
+                        image: None,
                         generation: Generation(4),
                     };
                     let pin = service.pin.get_or_insert(empty);
@@ -467,6 +469,20 @@ impl TestCluster {
                     service.eligible = Some(managers.map(|node| node.id.clone()).collect());
                     service.constraints.push("node.role==manager".to_owned());
                 }
+                "no-image" | "has-image" | "pull-fails" => {
+                    let (node, image) = (node(), ImageKey::of(&service.image));
+                    let report = self.swarm.images.entry(node).or_default();
+                    match word {
+                        "has-image" => drop(report.present.insert(image)),
+                        "pull-fails" => drop(
+                            report
+                                .pulls
+                                .insert(image, Err("toomanyrequests".to_owned())),
+                        ),
+                        _ => {}
+                    }
+                }
+                "for-image" => service.pin.as_mut().expect("a pin").image = Some(value.to_owned()),
                 "stale" => service.has_stale_task = true,
                 "per-node" => service.max_per_node = value.parse().ok(),
                 "budget" => service.budget_label = Some(value.to_owned()),
