@@ -78,6 +78,10 @@ pub(crate) struct Boot {
     #[arg(long, hide = true, group = "mode")]
     data: bool,
 
+    /// Print the images on standard input that their registries refuse, for `kitc plan`
+    #[arg(long, hide = true, group = "mode")]
+    images: bool,
+
     /// Run the ensemble of this machine and report its health
     #[arg(long, hide = true, group = "mode")]
     service: bool,
@@ -148,6 +152,14 @@ impl Boot {
         }
         if self.data {
             return run_data_job(&paths).await;
+        }
+        if self.images {
+            let images = serde_json::from_reader(std::io::stdin()).map_err(std::io::Error::from)?;
+            let refused = remote::engine_of_this_machine()?
+                .refused_images(images, &paths.state)
+                .await;
+            writeln!(console.out(), "{}", serde_json::json!(refused))?;
+            return Ok(Exit::Success);
         }
         if self.facts {
             kit_agent::report_facts(paths, Arc::new(events)).await?;

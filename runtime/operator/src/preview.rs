@@ -4,6 +4,7 @@
 pub(crate) mod changes;
 pub(crate) mod comparison;
 pub(crate) mod cost;
+mod registries;
 pub(crate) mod review;
 pub(crate) mod values;
 
@@ -466,7 +467,7 @@ impl Operator {
         next.paused = None;
         let mut specs = view.specs.clone();
         specs.insert(Arc::clone(new));
-        let review = self.review(view, &specs, &mut next, None)?;
+        let review = self.review(view, &specs, &mut next, None).await?;
         let memory = self.leader_memory(state).await;
         let (policy, now) = (self.policy(), self.now());
         let memory = memory.unwrap_or_else(|| {

@@ -377,3 +377,21 @@ fn snapshot_names_the_data_on_the_volume_whatever_other_nodes_report() {
     assert!(lines.contains("No task starts on managers.m2"), "{lines}");
     assert!(!lines.contains("kept for"), "{lines}");
 }
+
+#[test]
+fn service_with_a_refused_image_waits_for_a_node_that_keeps_its_disk() {
+    assert_eq!(
+        forecast("1 on-managers running@managers.m2 has-image@managers.m2 pull-fails@managers.m1"),
+        "Services: 0 stay up; app (1 replica, image on managers.m2) stops during that node's update: \
+         managers.m1 cannot pull app:1 (toomanyrequests)"
+    );
+}
+
+#[test]
+fn last_copy_of_a_refused_image_needs_an_approval() {
+    assert_eq!(
+        forecast("1 on-workers running@workers.1 has-image@workers.1 pull-fails@workers.2"),
+        "Services: 0 stay up; app (1 replica, image on workers.1) may end permanently: \
+         workers.2 cannot pull app:1 (toomanyrequests)"
+    );
+}

@@ -89,7 +89,7 @@ impl Review {
 
 impl Operator {
     /// Forecasts the cluster state `next`, and gives it the slots that the controller will choose.
-    pub(crate) fn review(
+    pub(crate) async fn review(
         &self,
         view: &ClusterView,
         specs: &Specs,
@@ -99,10 +99,15 @@ impl Operator {
         let (inventory, swarm) = (view.require_inventory()?, view.require_swarm()?);
         let state = self.require_state(view)?;
         choose_slots(specs, inventory, swarm, next);
-        let (earlier, forecast) = (
-            forecast(specs, inventory, swarm, state, None),
-            forecast(specs, inventory, swarm, next, drain),
-        );
+        let hoped = forecast(specs, inventory, swarm, next, drain);
+        let (earlier, forecast) = match self.with_refused_pulls(view, &hoped.unchecked_pulls).await
+        {
+            Some(swarm) => (
+                forecast(specs, inventory, &swarm, state, None),
+                forecast(specs, inventory, &swarm, next, drain),
+            ),
+            None => (forecast(specs, inventory, swarm, state, None), hoped),
+        };
 
         let mut review = Review::default();
         for effect @ DataEffect { owner, .. } in &forecast.data {

@@ -39,12 +39,14 @@ impl Operator {
         let view = self.view_with_contents(Some(&spec)).await?;
         self.changeable_node(&view, address, Drain)?;
         let mut state = self.require_state(&view)?.clone();
-        let mut review = self.review(
-            &view,
-            &view.specs,
-            &mut state,
-            Some(ManualDrain { address, moving }),
-        )?;
+        let mut review = self
+            .review(
+                &view,
+                &view.specs,
+                &mut state,
+                Some(ManualDrain { address, moving }),
+            )
+            .await?;
         review.forecast.use_current_addresses(&spec.moves);
         Ok(review)
     }

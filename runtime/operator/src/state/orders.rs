@@ -64,7 +64,9 @@ impl Operator {
         let state = view
             .state()
             .ok_or_else(|| view.via.clone().err().unwrap_or_else(|| self.not_formed()))?;
-        let mut review = self.review(&view, &view.specs, &mut order.add_to(state, &spec)?, None)?;
+        let mut review = self
+            .review(&view, &view.specs, &mut order.add_to(state, &spec)?, None)
+            .await?;
         if let Order::Replace(address, _) = order {
             // The controller would hold this order, too.
             for loss in review

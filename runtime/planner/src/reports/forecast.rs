@@ -3,6 +3,7 @@
 
 pub(crate) mod data_moves;
 mod held_updates;
+mod images;
 pub(crate) mod ports;
 pub(crate) mod quorum;
 pub(crate) mod services;
@@ -13,8 +14,8 @@ use std::sync::Arc;
 
 use kit_graph::Moves;
 use kit_model::{
-    Address, Availability, BlockedCondition, ClusterState, Inventory, LocalData, Machine,
-    MachineState, Node, NodeState, Phase, Pin, Spec, SwarmView, Workload,
+    Address, Availability, BlockedCondition, ClusterState, ImagePulls, Inventory, LocalData,
+    Machine, MachineState, Node, NodeState, Phase, Pin, Spec, SwarmView, Workload,
 };
 use serde::Serialize;
 
@@ -60,6 +61,9 @@ pub struct Forecast {
     /// Nodes whose disk is deleted, and that have not reported their containers, although others have.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unreported: Vec<Address>,
+    /// Pulls that it counts on. With the answers of their registries, another forecast knows more.
+    #[serde(skip)]
+    pub unchecked_pulls: ImagePulls,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, derive_more::Display)]
@@ -176,12 +180,9 @@ pub fn forecast(
                 DataFate::Replaced | DataFate::Kept => true,
             })
         };
-        forecast.services = Some(ServiceForecast::new(
-            [&before, &after],
-            spec,
-            &leaving,
-            waits,
-        ));
+        let mut services = ServiceForecast::new([&before, &after], spec, &leaving, waits);
+        forecast.unchecked_pulls = services.add_images(view, [&before, &after], &leaving);
+        forecast.services = Some(services);
     }
     forecast
 }

@@ -105,7 +105,7 @@ const fn expected(health: &ServiceHealth<'_>) -> u32 {
     health.wanted - health.broken()
 }
 
-fn size_of(health: &ServiceHealth<'_>) -> String {
+pub(super) fn size_of(health: &ServiceHealth<'_>) -> String {
     match (health.service.mode, health.wanted) {
         (ServiceMode::Replicated(_), 1) => "1 replica".to_owned(),
         (ServiceMode::Replicated(_), replicas) => format!("{replicas} replicas"),
@@ -247,7 +247,7 @@ fn effect_of_rivals(
 }
 
 /// True if the update of `node` creates the new machine before it drains this one.
-fn gets_successor(node: &Node, spec: &Spec) -> bool {
+pub(super) fn gets_successor(node: &Node, spec: &Spec) -> bool {
     let group = node
         .address
         .as_ref()
