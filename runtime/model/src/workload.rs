@@ -90,6 +90,9 @@ pub struct SwarmService {
     /// True if a task without a node is older than the service's last change. Docker does not try to
     /// place it again (swarmkit, `noSuitableNode`).
     pub has_stale_task: bool,
+    /// Number of its slots whose last [`Task::REJECTIONS_OF_A_LOOP`] tasks were rejected.
+    #[serde(default)]
+    pub rejected: u32,
     /// Kit's temporary placement. The other fields ignore it.
     pub pin: Option<Pin>,
     /// Maximum number of its tasks on one node.
@@ -224,6 +227,10 @@ impl Task {
     /// Number of failures in a row from which a task counts as broken. One failure is also the
     /// result of each reboot.
     pub const FAILURES_OF_A_LOOP: usize = 2;
+
+    /// Number of rejections in a row from which waiting does not help. Docker prepares the second task at
+    /// once, so a short fault of an overlay network can cause two.
+    pub const REJECTIONS_OF_A_LOOP: usize = 3;
 
     /// True if Docker wants it to run.
     #[must_use]

@@ -21,7 +21,7 @@ use crate::life_cycle::pin::{pin_to_held_members, update_pins};
 use crate::life_cycle::plan_member;
 use crate::life_cycle::reboot::confirm_reboots;
 use crate::life_cycle::surplus::discard_unfinished_machines;
-use crate::life_cycle::tasks::finish_waves;
+use crate::life_cycle::tasks::{finish_waves, stop_at_rejections};
 use crate::life_cycle::traffic::plan_traffic;
 use crate::life_cycle::wave::continue_removed_waves;
 use crate::observation::members::{ObservedState, Specs};
@@ -210,6 +210,7 @@ fn plan_workers(plan: &mut PlanBuilder<'_>) {
     take_snapshots(plan);
     discard_unfinished_machines(plan);
     prepare_images(plan);
+    stop_at_rejections(plan);
     restore_services(plan);
     pin_to_held_members(plan);
     update_pins(plan);

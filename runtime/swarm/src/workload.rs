@@ -239,6 +239,7 @@ fn service_of(
             .filter_map(port_of)
             .collect(),
         hazard,
+        rejected: rejected_slots(&tasks),
         tasks: tasks_of(tasks),
     }
 }
@@ -375,6 +376,23 @@ fn hazard_of(
     } else {
         None
     }
+}
+
+/// Returns [`SwarmService::rejected`]. `tasks` are in order of age.
+fn rejected_slots(tasks: &[models::Task]) -> u32 {
+    let is_rejected = |task: &models::Task| state_of(task) == Some(models::TaskState::REJECTED);
+    let decided = tasks
+        .iter()
+        .filter(|task| task.slot > Some(0) && (is_rejected(task) || has_started(task)));
+    let is_loop = |slot: Vec<&models::Task>| {
+        slot.iter()
+            .rev()
+            .take_while(|task| is_rejected(task))
+            .count()
+            >= Task::REJECTIONS_OF_A_LOOP
+    };
+    let slots = decided.into_group_map_by(|task| task.slot).into_values();
+    slots.map(is_loop).map(u32::from).sum()
 }
 
 /// Converts the tasks of one service, the oldest first.

@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use kit_model::{
-    Address, Condition, GroupSpec, Node, Operation, Phase, Role, ServiceHarm, ServiceShortage,
+    Address, Availability, Condition, GroupSpec, Node, Operation, Phase, Role, ServiceHarm,
+    ServiceShortage,
 };
 
 use crate::builder::PlanBuilder;
@@ -241,6 +242,44 @@ pub(super) fn stop_disruptions(
     };
     plan.state_mut().guard.stopped.get_or_insert(harm.clone());
     Condition::ServiceHarmed(harm)
+}
+
+/// Ends a drain at once if the other nodes reject all new tasks of a service, as without its image or
+/// the source of a bind mount. With `--allow-outage`, the change goes on without these tasks.
+pub(crate) fn stop_at_rejections(plan: &mut PlanBuilder<'_>) {
+    let facts = plan.facts;
+    if facts
+        .swarm
+        .workload
+        .services()
+        .iter()
+        .all(|service| service.rejected == 0)
+    {
+        return;
+    }
+    let Some((address, _)) = facts.data().nodes().find(|(_, node)| {
+        node.is_ready() && node.availability == Availability::Drain && facts.is_departing(node)
+    }) else {
+        return;
+    };
+    for health in facts.services().unwrap_or_default() {
+        let (service, guard) = (health.service, &plan.next_state.guard);
+        let lost = service.rejected.min(health.missing());
+        if !health.is_guarded()
+            || health.coming > 0
+            || lost <= guard.excused(&service.name).unwrap_or(0)
+        {
+            continue;
+        }
+        if guard.may_end {
+            let mut guard = guard.clone();
+            guard.excuse(&service.name, health.missing());
+            let result = plan.state_mut().set_guard(guard);
+            plan.report(address, result);
+        } else {
+            stop_disruptions(plan, address, health.shortage());
+        }
+    }
 }
 
 /// Reports a stop once, for the whole cluster. Forgets the last wave and its approval when

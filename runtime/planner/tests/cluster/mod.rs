@@ -483,6 +483,7 @@ impl TestCluster {
                     }
                 }
                 "for-image" => service.pin.as_mut().expect("a pin").image = Some(value.to_owned()),
+                "rejected" => service.rejected += 1,
                 "stale" => service.has_stale_task = true,
                 "per-node" => service.max_per_node = value.parse().ok(),
                 "budget" => service.budget_label = Some(value.to_owned()),
