@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kit_graph::{Cluster, ClusterKey, Graph, SecretText, Secrets};
-use kit_model::{Address, RevisionId};
+use kit_model::{Kitc, RevisionId};
 use kit_operator::{Clusters, Operator, SimulatedCloud, is_simulated, key_of};
 use kit_provider::Revision;
 use kit_system::OperatorError;
@@ -393,25 +393,33 @@ impl ClusterArgs {
         if let Some(operator) = self.of_file(&cluster).await? {
             return Ok(operator);
         }
-        let file = files::quoted_path(&input.file);
+        let file = &files::display_path(&input.file);
         Err(match self.cluster.as_ref().or(cluster.name.as_ref()) {
             Some(name) if cluster.provider.is_none() => {
                 let why = format!(
                     "cannot read the provider's settings of cluster {name}: a parameter has no value, or a data source does not answer"
                 );
-                Failure::new(NO_CLUSTER, why).with_help(format!("`kitc plan {file}` shows which"))
+                Failure::new(NO_CLUSTER, why)
+                    .with_help(format!("`{}` shows which", Kitc::PlanFile(file.into())))
             }
             Some(name) => {
                 let directory = files::display_path(self.state_directory());
-                Failure::new(NO_CLUSTER, format!("cluster {name} does not exist in {directory}"))
-                    .with_help(format!("`kitc apply {file}` creates it; --state-dir DIR selects another state directory"))
+                Failure::new(
+                    NO_CLUSTER,
+                    format!("cluster {name} does not exist in {directory}"),
+                )
+                .with_help(format!(
+                    "`{}` creates it; --state-dir DIR selects another state directory",
+                    Kitc::ApplyFile(file.into())
+                ))
             }
             None => Failure::new(
                 NO_CLUSTER,
                 format!("the cluster name in `{file}` cannot be determined"),
             )
             .with_help(format!(
-                "add --cluster NAME, or name an environment file; `kitc check {file}` shows errors"
+                "add --cluster NAME, or name an environment file; `{}` shows errors",
+                Kitc::CheckFile(file.into())
             )),
         })
     }

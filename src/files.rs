@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use kit_loader::Project;
+use kit_model::Kitc;
 use kit_system::atomic_file;
 
 use crate::input::arguments::shell_word;
@@ -103,5 +104,8 @@ pub(crate) fn exists(file: &Path) -> Failure {
             display_path(file)
         ),
     )
-    .with_help("choose another name: kitc init other.kit")
+    .with_help(format!(
+        "choose another name: {}",
+        Kitc::Init("other.kit".into())
+    ))
 }

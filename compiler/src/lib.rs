@@ -48,6 +48,7 @@ mod secret_names;
 mod snapshot;
 mod sources;
 pub mod stdlib;
+mod suggested;
 mod types;
 mod value;
 mod walk;
@@ -76,6 +77,7 @@ pub use secrecy::PUBLIC_PARAMETERS;
 pub use secret_names::source_of_secret;
 pub use snapshot::Snapshot;
 pub use sources::Sources;
+pub use suggested::{Argument, FileCommand};
 
 /// Error code for a file that is used as a cluster file, and has no `cluster` block.
 pub const NO_CLUSTER_BLOCK: kit_lang::Code = codes::CLUSTER_COUNT;

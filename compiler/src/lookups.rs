@@ -11,6 +11,7 @@ use crate::examples;
 use crate::hir::MetaKind;
 use crate::inputs::{Inputs, MAX_LOOKUP_ROUNDS};
 use crate::report::{Report, suggest};
+use crate::suggested::FileCommand;
 use crate::value::Data;
 
 /// A query of a data source.
@@ -112,7 +113,7 @@ pub(crate) fn missing_in_snapshot(inputs: &Inputs, needed: &[Lookup], report: &m
                 inputs.answers.keys().map(String::as_str),
                 "",
             )
-            .or_help("`kitc metadata snapshot` updates the snapshot")
+            .or_help(format!("`{}` updates the snapshot", FileCommand::Snapshot))
         });
     }
 }

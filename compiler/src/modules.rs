@@ -13,6 +13,7 @@ use crate::names::is_word_char;
 use crate::report::{Report, nearest, suggest};
 use crate::resolve::{Used, resolve};
 use crate::sources::Sources;
+use crate::suggested::FileCommand;
 use crate::warnings::allowances_in;
 use crate::{any, codes, stdlib};
 
@@ -122,7 +123,10 @@ impl ModuleReader<'_> {
     ) -> (Option<SourceId>, &'p str) {
         let source = self.sources.linked(user, path).unwrap_or_else(|| {
             let message = format!("the module \"{path}\" is not loaded");
-            let help = "use `kitc check`, which reads modules from files and URLs";
+            let help = &format!(
+                "use `{}`, which reads modules from files and URLs",
+                FileCommand::Check
+            );
             self.fail(codes::UNSUPPORTED, span, message, help)
         });
         let last = path.rsplit('/').next().unwrap_or(path);

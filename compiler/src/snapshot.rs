@@ -10,6 +10,7 @@ use crate::data_object::{Entry, entries};
 use crate::files::Format;
 use crate::inputs::{Answer, Inputs};
 use crate::sources::Sources;
+use crate::suggested::FileCommand;
 
 /// The version of the file format.
 const VERSION: i64 = 1;
@@ -93,6 +94,8 @@ fn line(key: &str, value: &Value) -> String {
 }
 
 fn invalid(span: Span, message: &str) -> Diagnostic {
-    Diagnostic::error(codes::INPUT_UNREADABLE, span, message)
-        .with_help("`kitc metadata snapshot` writes a valid snapshot")
+    Diagnostic::error(codes::INPUT_UNREADABLE, span, message).with_help(format!(
+        "`{}` writes a valid snapshot",
+        FileCommand::Snapshot
+    ))
 }

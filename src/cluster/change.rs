@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use kit_model::Consent;
+use kit_model::{Consent, Kitc};
 use kit_operator::{Changed, Operator, Order, Review};
 
 use crate::cluster::notices;
@@ -121,7 +121,7 @@ impl ChangeArgs {
         changed: &Changed,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
-        console.print(&format!("{effect}; `kitc status` shows the progress"))?;
+        console.print(&format!("{effect}; `{}` shows the progress", Kitc::Status))?;
         notices::warn_if_on_hold(operator, changed.now.value.paused.as_deref(), console).await?;
         if self.wait {
             console.flush()?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::process::Stdio;
 
 use kit_backup::{Job, Message, Outcome, StoredBackup};
-use kit_model::{Address, Repository, Timestamp, short_duration, short_size};
+use kit_model::{Address, Kitc, Repository, Timestamp, short_duration, short_size};
 use kit_operator::{DataLayout, Operator};
 use kit_system::own_program::KITC;
 use kit_system::process::{MAX_FILE_BYTES, MAX_STDERR_BYTES, all_of, last_error_line};
@@ -127,16 +127,19 @@ impl<'a> DataJobs<'a> {
         match failures.is_empty() {
             true => Ok(()),
             false => Err(
-                Failure::new(self.code, format!("{what}: {}", failures.join("; ")))
-                    .with_help(format!("`kitc explain {}` has remedies", self.code)),
+                Failure::new(self.code, format!("{what}: {}", failures.join("; "))).with_help(
+                    format!("`{}` has remedies", Kitc::Explain(self.code.into())),
+                ),
             ),
         }
     }
 }
 
 pub(crate) fn no_repository(code: &'static str) -> Failure {
-    Failure::new(code, "the managers have no `backup` with a `repository`")
-        .with_help("`kitc explain std/swarm` describes these fields")
+    Failure::new(code, "the managers have no `backup` with a `repository`").with_help(format!(
+        "`{}` describes these fields",
+        Kitc::Explain("std/swarm".into())
+    ))
 }
 
 pub(crate) fn no_such_service(name: &str) -> Failure {
@@ -144,7 +147,7 @@ pub(crate) fn no_such_service(name: &str) -> Failure {
         codes::NO_SUCH_MEMBER,
         format!("no member has data of a service {name}"),
     )
-    .with_help("`kitc status` lists the services with data")
+    .with_help(format!("`{}` lists the services with data", Kitc::Status))
 }
 
 /// Returns `3f2a9c1e of 2026-11-24 19:30:00Z, 3h old, 120MiB, a dump`.

@@ -128,7 +128,7 @@ impl FromStr for PlanId {
         };
         let (start, target) = text.split_once("..").unwrap_or_default();
         if !(is_hash(start) || [NEW, DESTROYED].contains(&start)) || !is_hash(target) {
-            return Err(Expected("START..TARGET, as `kitc plan` prints it"));
+            return Err(Expected("START..TARGET, as in the last line of a plan"));
         }
         Ok(Self {
             start: start.to_owned(),

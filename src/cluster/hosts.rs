@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::process::Command;
 use std::sync::Arc;
 
-use kit_model::{Address, Inventory, Machine, MachineId, MachineState, Spec};
+use kit_model::{Address, Inventory, Kitc, Machine, MachineId, MachineState, Spec};
 use kit_operator::{ClusterView, Operator, Route};
 use kit_provider::Shell;
 use kit_system::codes::PROVIDER_SILENT;
@@ -53,7 +53,7 @@ impl Access {
                 kit_system::codes::NO_SUCH_MEMBER,
                 format!("{address} has no running machine"),
             )
-            .with_help("`kitc status` lists the machines")
+            .with_help(format!("`{}` lists the machines", Kitc::Status))
         })
     }
 

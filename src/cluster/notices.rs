@@ -1,6 +1,6 @@
 //! Steps and warnings that the commands which change a cluster have in common.
 
-use kit_model::Spec;
+use kit_model::{Kitc, Spec};
 use kit_operator::{Operator, Progress};
 
 use crate::{Console, Failure};
@@ -10,10 +10,13 @@ use crate::{Console, Failure};
 pub(crate) async fn update_iam_policy(operator: &Operator, spec: &Spec, progress: &dyn Progress) {
     match operator.update_iam_policy(spec).await {
         Ok(None) => {}
-        Ok(Some(whose)) => progress.step(&format!("{whose} has all permissions that the managers need")),
+        Ok(Some(whose)) => progress.step(&format!(
+            "{whose} has all permissions that the managers need"
+        )),
         Err(error) => progress.step(&format!(
-            "warning: the managers may lack permissions: {}; `kitc aws iam FILE --of administrator` prints the policy to update them",
-            error.message
+            "warning: the managers may lack permissions: {}; `{}` prints the policy to update them",
+            error.message,
+            Kitc::AwsPolicyOfAdministrator
         )),
     }
 }
@@ -29,7 +32,8 @@ pub(crate) async fn warn_if_on_hold(
         console.warn(&format!("the cluster is paused {why}"));
     } else if let Some(why) = paused {
         console.warn(&format!(
-            "the cluster is paused ({why}): changes start after `kitc resume`"
+            "the cluster is paused ({why}): changes start after `{}`",
+            Kitc::Resume
         ));
     }
     if let Some(why) = &report.controller_down {
@@ -44,6 +48,7 @@ pub(crate) async fn warn_if_on_hold(
 /// Warning for a simulated cluster without a controller.
 pub(crate) fn controller_down(why: &str) -> String {
     format!(
-        "controller {why}: changes and repairs are on hold until you run `kitc apply FILE --watch`"
+        "controller {why}: changes and repairs are on hold until you run `{}`",
+        Kitc::ApplyAndWatch
     )
 }

@@ -16,7 +16,7 @@ use clap::Args;
 use itertools::Itertools as _;
 use kit_controller::{Hooks, IfRunning};
 use kit_graph::Graph;
-use kit_model::{Address, Consent, Hook, RevisionId, Spec};
+use kit_model::{Address, Consent, Hook, Kitc, RevisionId, Spec};
 use kit_operator::{ControllerSet, DryRun, Operator, Order, Progress as _, Route};
 use kit_provider::Revision;
 use kit_system::OperatorError;
@@ -68,8 +68,8 @@ nothing until the file has the committed revision again.
 
 Ctrl-C is safe at any time: run the same command again to continue.")]
 pub(crate) struct Apply {
-    /// Cluster file or environment file; - reads standard input. Without it, the committed revision
-    /// stays
+    /// Cluster file or environment file; - reads standard input. With --watch or a consent, it is
+    /// optional: the committed revision then stays
     #[arg(required_unless_present_any = ["watch", "allow_outage", "allow_data_loss"])]
     file: Option<PathBuf>,
 
@@ -492,7 +492,7 @@ impl Apply {
             planned,
         };
         if change.is_stale {
-            console.warn(watch::STALE_FILE);
+            console.warn(&watch::stale_file_warning());
             return Ok(Some(change));
         }
         plan::check_allowed(&change.planned)?;
@@ -505,9 +505,10 @@ impl Apply {
         }
         if change.has_changes || change.evicted.is_some() || !change.consent.is_empty() {
             let question = match &change.planned.paused {
-                Some(_) => {
-                    "The cluster is paused: changes start after `kitc resume`. Commit them now?"
-                }
+                Some(_) => &format!(
+                    "The cluster is paused: changes start after `{}`. Commit them now?",
+                    Kitc::Resume
+                ),
                 None => "Apply these changes?",
             };
             confirm::confirm(
@@ -687,8 +688,10 @@ impl Apply {
                 begun.elapsed().as_secs_f64()
             )
         };
-        let message =
-            format!("{message}\nThis computer cannot log in to a manager; `kitc status` shows why");
+        let message = format!(
+            "{message}\nThis computer cannot log in to a manager; `{}` shows why",
+            Kitc::Status
+        );
         self.print_result(&message, begun, console)?;
         match self.format {
             Format::Human => {
@@ -755,7 +758,9 @@ impl Apply {
             login.add_to_known_hosts().await;
         }
         if operator.route().reaches_other_machines() {
-            let command = console.suggestions.complete("kitc docker node ls");
+            let command = console
+                .suggestions
+                .complete(&Kitc::docker(["node", "ls"]).to_string());
             console.print(&format!("To use the Swarm: {command}"))?;
         }
         console.flush()

@@ -5,6 +5,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 
 use clap::Args;
+use kit_model::Kitc;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 
@@ -38,9 +39,10 @@ impl Docker {
         let operator = self.cluster.operator(console).await?;
         if operator.route() == kit_operator::Route::Simulated {
             let why = "a simulated cluster has no Docker Engine";
-            return Err(Failure::new(codes::NO_LOGIN, why).with_help(
-                "`kitc simulate FILE --stack stack.yml` simulates the services of a stack",
-            ));
+            return Err(Failure::new(codes::NO_LOGIN, why).with_help(format!(
+                "`{}` simulates the services of a stack",
+                Kitc::SimulateStack
+            )));
         }
         let (_connected, socket) = operator.docker_socket().await?;
         run_client(&socket, &self.command).await.map_err(|error| {

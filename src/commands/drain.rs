@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
+use kit_model::Kitc;
 
 use crate::cluster::change::ConsentArgs;
 use crate::cluster::{ClusterOfCommand, first_address, notices};
-use crate::input::arguments::shell_word;
 use crate::output::plan;
 use crate::output::progress::ProgressDisplay;
 use crate::{Console, Exit, Failure};
@@ -69,8 +69,8 @@ impl Drain {
             console.warn(&shortage.to_string());
         }
         console.print(&format!(
-            "{name} is drained; it accepts tasks again after `kitc drain {} --undo`",
-            shell_word(name)
+            "{name} is drained; it accepts tasks again after `{}`",
+            Kitc::UndoDrain(name.into())
         ))?;
         Ok(Exit::Success)
     }

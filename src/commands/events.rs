@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
+use kit_model::Kitc;
 use kit_operator::Route;
 use kit_system::event_log::{EventReader, EventRecord};
 use kit_system::{ResultExt as _, codes, private_directory};
@@ -57,8 +58,10 @@ impl Events {
         let elsewhere = operator.route().reaches_other_machines();
         if operator.route() == Route::ProviderOnly {
             let why = "only the managers have the events, and this machine cannot reach one";
-            return Err(Failure::new(codes::NOT_REACHABLE, why)
-                .with_help("`kitc status` shows why; --via ssh://USER@MANAGER chooses a manager"));
+            return Err(Failure::new(codes::NOT_REACHABLE, why).with_help(format!(
+                "`{}` shows why; --via ssh://USER@MANAGER chooses a manager",
+                Kitc::Status
+            )));
         }
         let brought = elsewhere
             .then(private_directory::temporary)

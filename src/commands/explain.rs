@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use clap::Args;
 use itertools::Itertools as _;
 use kit_graph::{Explained, Graph, OriginKind, Population};
+use kit_model::Kitc;
 
 use self::declaration::Declaration;
 use crate::input::Input;
@@ -97,9 +98,12 @@ fn page(subject: &str, console: &mut Console) -> Result<Exit, Failure> {
         .iter()
         .map(|module| module.path)
         .join(", ");
-    Err(Failure::new(codes::NOTHING_TO_EXPLAIN, why).with_help(format!(
-    "`kitc explain` lists the codes, and an address needs its file. The modules are {modules}"
-)))
+    Err(
+        Failure::new(codes::NOTHING_TO_EXPLAIN, why).with_help(format!(
+            "`{}` lists the codes, and an address needs its file. The modules are {modules}",
+            Kitc::Codes
+        )),
+    )
 }
 
 fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Failure> {

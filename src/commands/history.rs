@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write as _};
 
 use clap::Args;
 use itertools::Itertools as _;
-use kit_model::{AuditEntry, RevisionId};
+use kit_model::{AuditEntry, Kitc, RevisionId};
 use kit_operator::Operator;
 
 use crate::cluster::AnyCluster;
@@ -167,7 +167,10 @@ async fn write_source(
                 codes::NOT_FOUND,
                 format!("revision {revision} was stored without its file"),
             )
-            .with_help("the next `kitc apply FILE` that changes the cluster stores it")
+            .with_help(format!(
+                "the next `{}` that changes the cluster stores it",
+                Kitc::Apply
+            ))
         } else {
             let help = match &*modules {
                 "" => "it has no other files".to_owned(),

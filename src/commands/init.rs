@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
 use kit_lang::ast::{AstNode as _, Decl};
+use kit_model::Kitc;
 
 use crate::files::exists;
 use crate::output::findings::Findings;
@@ -81,7 +82,8 @@ impl Init {
         }
         files::write_new(&self.file, text.as_bytes())?;
         let options = required_options(&text).concat();
-        let file = files::quoted_path(&self.file);
+        let [check, simulate, apply] = [Kitc::CheckFile, Kitc::SimulateFile, Kitc::ApplyFile]
+            .map(|command| command(file_name.as_str().into()));
         // A simulated cluster has its controllers in that command.
         let watch = if text.contains("sim.Provider") {
             " --watch"
@@ -90,7 +92,7 @@ impl Init {
         };
         writeln!(
             console.out(),
-            "created {file_name}. Next steps:\n  kitc check {file}\n  kitc simulate {file}{options}\n  kitc apply {file}{options}{watch}"
+            "created {file_name}. Next steps:\n  {check}\n  {simulate}{options}\n  {apply}{options}{watch}"
         )?;
         Ok(Exit::Success)
     }

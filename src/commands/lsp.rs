@@ -1,5 +1,7 @@
 //! `kitc lsp`: the language server for editors.
 
+use kit_model::Kitc;
+
 use clap::Args;
 
 use crate::{Exit, Failure};
@@ -31,7 +33,10 @@ impl Lsp {
                 crate::codes::EDITOR_GONE,
                 format!("the connection to the editor was lost: {why}"),
             )
-            .with_help("editors start `kitc lsp` themselves; it does not work in a terminal")),
+            .with_help(format!(
+                "editors start `{}` themselves; it does not work in a terminal",
+                Kitc::Lsp
+            ))),
         }
     }
 

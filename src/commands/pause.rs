@@ -1,10 +1,9 @@
 //! `kitc pause`: pauses the changes and repairs of a cluster, or of one member.
 
 use clap::Args;
-use kit_model::Address;
+use kit_model::{Address, Kitc};
 
 use crate::cluster::{ClusterOfCommand, first_address};
-use crate::input::arguments::shell_word;
 use crate::{Console, Exit, Failure};
 
 /// Pause changes and repairs until `kitc resume`
@@ -37,11 +36,11 @@ impl Pause {
         let changed = operator.pause(first.as_ref(), reason).await?;
         console.print(&match member {
             Some(member) => format!(
-                "paused: Kit leaves {member} alone until `kitc resume {}`",
-                shell_word(member.as_str())
+                "paused: Kit leaves {member} alone until `{}`",
+                Kitc::ResumeMember(member.as_str().into())
             ),
             None if changed.unchanged => "the cluster is already paused".to_owned(),
-            None => "paused: no changes or repairs until `kitc resume`".to_owned(),
+            None => format!("paused: no changes or repairs until `{}`", Kitc::Resume),
         })?;
         Ok(Exit::Success)
     }

@@ -5,6 +5,7 @@ use std::io::Write as _;
 
 use clap::Args;
 use kit_graph::Properties;
+use kit_model::Kitc;
 use kit_operator::DryRun;
 use kit_provider::Revision;
 use serde::Serialize;
@@ -110,9 +111,10 @@ fn write_next_step(plan: &DryRun, id: &PlanId, console: &mut Console) -> std::io
         } else {
             ", and that consent"
         };
+        let apply = console.suggestions.complete(&Kitc::Apply.to_string());
         writeln!(
             console.out(),
-            "To make these changes, run `kitc apply` with the same options{consent}."
+            "To make these changes, run `{apply}` with the same options{consent}."
         )?;
     }
     // Also without changes: a pipeline always passes the value on.

@@ -3,11 +3,10 @@
 use std::io::Write as _;
 
 use clap::Args;
-use kit_model::Address;
+use kit_model::{Address, Kitc};
 use kit_operator::{Recovered, Recovery, Route};
 
 use crate::cluster::{AnyCluster, notices};
-use crate::input::arguments::shell_word;
 use crate::output::confirm;
 use crate::output::progress::ProgressDisplay;
 use crate::{Console, Exit, Failure};
@@ -74,9 +73,11 @@ impl Recover {
             writeln!(
                 console.out(),
                 "--force-new-cluster can lose the last confirmed change of the Swarm, such as a service update, a new secret or a \
-                 `kitc apply`: if Docker on {member} was killed or lost power, its Raft log does not mark that change as committed. \
+                 `{}`: if Docker on {member} was killed or lost power, its Raft log does not mark that change as committed. \
                  Changes that never reached {member} are lost too.\n\
-                 After the recovery, check your last changes with `docker service ls` and `kitc history`, and repeat missing ones."
+                 After the recovery, check your last changes with `docker service ls` and `{}`, and repeat missing ones.",
+                Kitc::Apply.name(),
+                Kitc::History
             )?;
         }
         let name = operator.cluster();
@@ -95,7 +96,11 @@ impl Recover {
             .create_operator(&desired_revision.graph)
             .await?;
         if recovered == Recovered::Runs {
-            console.print(&format!("enough managers of {name} are running to elect a leader, whose controller repairs the other nodes; `kitc status` shows the progress"))?;
+            console.print(&format!(
+                "enough managers of {name} are running to elect a leader, whose controller \
+                 repairs the other nodes; `{}` shows the progress",
+                Kitc::Status
+            ))?;
             return Ok(Exit::Success);
         }
         operator.record_command().await;
@@ -108,8 +113,8 @@ impl Recover {
                 let member = member.current(&spec.moves);
                 let when = match operator.route() {
                     Route::ProviderOnly => &format!(
-                        "after `kitc replace {} --rejoin`, because its Swarm state is lost or its certificate has expired",
-                        shell_word(member.as_str())
+                        "after `{}`, because its Swarm state is lost or its certificate has expired",
+                        Kitc::Rejoin(member.as_str().into())
                     ),
                     _ if crate::providers::PROVIDERS.has_hosts(&spec.provider.kind) => {
                         "when its host answers; if the host is lost, replace it in the file"

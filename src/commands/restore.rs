@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kit_graph::Graph;
-use kit_model::Spec;
+use kit_model::{Kitc, Spec};
 use kit_operator::{Operator, RestoreStage, changed_values, open_backup};
 use kit_provider::Revision;
 use kit_swarm::Backup;
@@ -172,7 +172,11 @@ impl Restore {
             writeln!(console.out(), "{address} joins as a new node")?;
         }
         console.suggestions = cluster.cluster_args.suggestions(name, None);
-        console.print(&format!("the Swarm of {name} is restored; its controller brings the other nodes back, and `kitc status` shows the progress"))?;
+        console.print(&format!(
+            "the Swarm of {name} is restored; its controller brings the other nodes back, and \
+             `{}` shows the progress",
+            Kitc::Status
+        ))?;
         notices::warn_if_on_hold(&operator, origin.paused.as_deref(), console).await?;
         Ok(Exit::Success)
     }

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use itertools::Itertools as _;
-use kit_model::Address;
+use kit_model::{Address, Kitc};
 
 use crate::cluster::{ClusterOfCommand, notices};
 use crate::{Console, Exit, Failure};
@@ -72,7 +72,10 @@ impl Resume {
         })?;
         if let Some(member) = what.address.as_ref().filter(|member| state.is_held(member)) {
             let member = member.current(&console.moves);
-            console.warn(&format!("{member} still takes no task, because it has lost data; `kitc status` has the command"));
+            console.warn(&format!(
+                "{member} still takes no task, because it has lost data; `{}` has the command",
+                Kitc::Status
+            ));
         }
         notices::warn_if_on_hold(&operator, state.paused.as_deref(), console).await?;
         Ok(Exit::Success)

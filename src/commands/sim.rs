@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use kit_model::Address;
+use kit_model::{Address, Kitc};
 use kit_operator::SimulatedCloud;
 use kit_sim::CloudFault;
 
@@ -150,8 +150,12 @@ fn check_targets_exist(
             continue;
         }
         let why = format!("the simulated cloud has no machine {}", printable(text));
-        return Err(Failure::new(kit_system::codes::SIM_REFUSED, why)
-            .with_help("`kitc simulate status --all` lists all machines"));
+        return Err(
+            Failure::new(kit_system::codes::SIM_REFUSED, why).with_help(format!(
+                "`{}` lists all machines",
+                Kitc::SimulatedStatusOfAll
+            )),
+        );
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use itertools::Itertools as _;
 use kit_graph::Graph;
-use kit_model::{GroupSpec, Policy, Resources};
+use kit_model::{GroupSpec, Kitc, Policy, Resources};
 use kit_simulator::{
     FAULTS, Fault, FaultKind, InvariantViolation, Run, Shape, SimulatedCluster, Simulator,
     StackService, Target, parse_stacks, parse_time,
@@ -262,7 +262,8 @@ pub(crate) fn check_options(matches: &ArgMatches) -> Result<(), clap::Error> {
         return Ok(());
     };
     let why = format!(
-        "`kitc simulate {name}` acts on a running cluster, and takes no --{option} of a simulation\n"
+        "`{}` acts on a running cluster, and takes no --{option} of a simulation\n",
+        Kitc::SimulateFile(name.into())
     );
     Err(clap::Error::raw(ErrorKind::ArgumentConflict, why))
 }
@@ -663,7 +664,8 @@ fn print_findings(
         writeln!(out, "  found:    {}", violation.what)?;
         writeln!(
             out,
-            "  help:     `kitc explain {invariant}` describes this invariant"
+            "  help:     `{}` describes this invariant",
+            Kitc::Explain(invariant.into())
         )?;
         writeln!(out, "  Run: {command}\n")?;
     }

@@ -6,6 +6,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use clap::Args;
+use kit_model::Kitc;
 
 use crate::cluster::ClusterOfCommand;
 use crate::cluster::hosts::{Access, Hosts};
@@ -73,7 +74,7 @@ impl Ssh {
                 codes::NO_LOGIN,
                 "simulated machines have no shell and no logs",
             )
-            .with_help("`kitc events` shows what the controllers did"));
+            .with_help(format!("`{}` shows what the controllers did", Kitc::Events)));
         }
         let found = hosts.running.into_iter().next();
         found.map(|host| host.access).ok_or_else(|| {
@@ -81,7 +82,7 @@ impl Ssh {
                 kit_system::codes::NO_SUCH_MEMBER,
                 format!("cluster {cluster} has no running machine {address}"),
             )
-            .with_help("`kitc status` lists the machines")
+            .with_help(format!("`{}` lists the machines", Kitc::Status))
         })
     }
 

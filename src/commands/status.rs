@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use kit_graph::Properties;
+use kit_model::Kitc;
 use kit_operator::{Operator, Report};
 use kit_provider::Revision;
 use serde::Serialize;
@@ -100,11 +101,21 @@ impl Status {
         let file_differs = of_file
             .filter(|_| is_compared)
             .map(|compiled| !compiled.is_committed());
-        report.warnings.extend(match file_differs {
-            Some(true) => Some("the file differs from the committed revision; `kitc plan FILE` shows how"),
-            None if is_compared => Some("the file has errors or lacks inputs, so it may differ from the committed revision; `kitc plan FILE` shows which"),
-            _ => None,
-        }.map(|text| console.suggestions.in_text(text).to_string()));
+        report.warnings.extend(
+            match file_differs {
+                Some(true) => Some(format!(
+                    "the file differs from the committed revision; `{}` shows how",
+                    Kitc::Plan
+                )),
+                None if is_compared => Some(format!(
+                    "the file has errors or lacks inputs, so it may differ from the committed \
+                 revision; `{}` shows which",
+                    Kitc::Plan
+                )),
+                _ => None,
+            }
+            .map(|text| console.suggestions.in_text(&text)),
+        );
         if self.format == Format::Json {
             let known = match report.via.is_some() {
                 true => operator.committed_graph().await.ok(),

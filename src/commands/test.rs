@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kit_compiler::TestOutcome;
+use kit_model::Kitc;
 
 use crate::commands::test::test_files::Unit;
 use crate::input::Input;
@@ -254,8 +255,10 @@ impl Test {
                     "no test in these files has \"{}\" in its name",
                     printable(text)
                 );
-                Failure::new(codes::NOTHING_THERE, why)
-                    .with_help("`kitc test FILE` without --filter lists and runs all tests")
+                Failure::new(codes::NOTHING_THERE, why).with_help(format!(
+                    "`{}` without --filter lists and runs all tests",
+                    Kitc::Test
+                ))
             }
             _ => Failure::new(codes::NOTHING_THERE, "these files contain no tests").with_help(
                 "add a test: `test \"five machines\" with { size = 5 } { require … else \"…\" }`",

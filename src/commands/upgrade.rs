@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use itertools::Itertools as _;
-use kit_model::{Address, Role};
+use kit_model::{Address, Kitc, Role};
 use kit_operator::{Operator, Report, Route};
 use kit_provider::Transport as _;
 use kit_system::codes;
@@ -54,9 +54,8 @@ impl Upgrade {
         );
         if managers.is_empty() {
             let why = format!("no manager of {} has a machine", report.cluster);
-            return Err(
-                Failure::new(codes::NOT_UPGRADED, why).with_help("`kitc status` shows the reason")
-            );
+            return Err(Failure::new(codes::NOT_UPGRADED, why)
+                .with_help(format!("`{}` shows the reason", Kitc::Status)));
         }
         if let Some(why) = why_no_upgrade(operator.route()) {
             return Err(not_upgraded(managers[0], why));
@@ -149,14 +148,22 @@ async fn prepare<'a>(
     }
 }
 
-const fn why_no_upgrade(route: Route) -> Option<&'static str> {
+fn why_no_upgrade(route: Route) -> Option<String> {
     Some(match route {
         Route::ThroughManager | Route::Direct => return None,
         Route::Simulated => {
-            "the controllers of this cluster run in `kitc apply --watch`; start that again with the new version"
+            format!(
+                "the controllers of this cluster run in `{}`; start that again with the new version",
+                Kitc::ApplyAndWatch
+            )
         }
-        Route::OnManager => "a manager cannot reach the others: run this on your own computer",
-        Route::ProviderOnly => "this computer cannot log in to a manager; `kitc status` shows why",
+        Route::OnManager => {
+            "a manager cannot reach the others: run this on your own computer".to_owned()
+        }
+        Route::ProviderOnly => format!(
+            "this computer cannot log in to a manager; `{}` shows why",
+            Kitc::Status
+        ),
     })
 }
 

@@ -45,7 +45,7 @@ pub(crate) struct DataSourceResolver {
     /// Queries that got a placeholder, such as `meta.aws.region`.
     pub(crate) placeholders: BTreeSet<String>,
     /// Help for a failed query whose source has none. By default, it suggests a snapshot.
-    pub(crate) default_help: Option<&'static str>,
+    pub(crate) default_help: Option<String>,
 }
 
 impl DataSourceResolver {
@@ -121,7 +121,7 @@ impl DataSourceResolver {
                         Unknown::OfATest => "tests can query only `meta.sim`",
                         _ => "this kitc does not support that provider",
                     };
-                    unanswered.push(no_answer(lookup, why, self.default_help.map(str::to_owned)));
+                    unanswered.push(no_answer(lookup, why, self.default_help.clone()));
                 }
             }
         }
@@ -130,7 +130,7 @@ impl DataSourceResolver {
             .map(|(lookup, source)| (Arc::clone(source), question(lookup)))
             .collect();
         for ((lookup, _), result) in open.iter().zip(query(questions, QUERY_TIMEOUT)) {
-            match read(lookup, result, self.default_help) {
+            match read(lookup, result, self.default_help.as_deref()) {
                 Ok(answer) => answers.push((lookup.key.clone(), answer)),
                 Err(found) => unanswered.push(*found),
             }

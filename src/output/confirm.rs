@@ -2,6 +2,8 @@
 
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 
+use kit_model::Kitc;
+
 use crate::{Console, Failure};
 
 /// Prompts for confirmation unless `yes` is set. Fails if the answer is not `yes`.
@@ -38,9 +40,11 @@ pub(crate) fn confirm_by_name(
         }
         None => {}
     }
-    let help =
-        "nothing was deleted. Run the command in a terminal; `kitc destroy --help` describes --yes";
-    let answer = prompt(console, question, "the cluster's name", help)?;
+    let help = format!(
+        "nothing was deleted. Run the command in a terminal; `{}` describes --yes",
+        Kitc::DestroyHelp
+    );
+    let answer = prompt(console, question, "the cluster's name", &help)?;
     if answer.trim() == name {
         Ok(())
     } else {

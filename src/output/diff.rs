@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use itertools::Itertools as _;
+use kit_model::Kitc;
 use kit_operator::{ChangedValue, PlannedChange, cluster_title};
 use kit_planner::Move;
 use kit_system::OperatorError;
@@ -105,7 +106,10 @@ impl ClusterDiff {
             }
             Verdict::Changed => changes(),
             Verdict::New => format!("new cluster; {}", changes()),
-            Verdict::Removed => "its files are removed; it runs until `kitc destroy`".to_owned(),
+            Verdict::Removed => format!(
+                "its files are removed; it runs until `{}`",
+                Kitc::Destroy.name()
+            ),
             Verdict::Refused => "refused".to_owned(),
             Verdict::Failed => "not compared, because it does not compile".to_owned(),
         }

@@ -4,6 +4,7 @@ use std::io::Write;
 
 use itertools::Itertools as _;
 use kit_graph::{Properties, Value};
+use kit_model::Kitc;
 use kit_operator::{ChangeKind, ChangedValue, CostForecast, DryRun, PlannedChange, Review};
 use kit_planner::Move;
 use kit_system::OperatorError;
@@ -42,7 +43,7 @@ pub(crate) fn write(
             out,
             "Paused: {}. Changes start after `{}`.",
             printable_line(why),
-            suggestions.complete("kitc resume")
+            suggestions.complete(&Kitc::Resume.to_string())
         )?;
     }
     write_values(plan, compiled, out)?;

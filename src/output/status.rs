@@ -3,6 +3,7 @@
 use std::io::{IsTerminal as _, Write};
 
 use itertools::Itertools as _;
+use kit_model::Kitc;
 use kit_operator::{Report, Row};
 
 use crate::output::color::{YELLOW, paint};
@@ -96,7 +97,8 @@ pub(crate) fn write(report: &Report, all: bool, console: &mut Console) -> Result
     }
     if risks.len() > limit {
         line(&format!(
-            "Data at risk, with details in `kitc status --all`: {}",
+            "Data at risk, with details in `{}`: {}",
+            Kitc::StatusOfAll,
             risks[limit..]
                 .iter()
                 .map(|risk| &risk.owner)
@@ -129,7 +131,8 @@ pub(crate) fn write(report: &Report, all: bool, console: &mut Console) -> Result
         if rows.len() < report.members.len() + report.unmanaged_nodes.len() {
             writeln!(
                 out,
-                "\nLarge groups have one row. `kitc status --all` lists each node."
+                "\nLarge groups have one row. `{}` lists each node.",
+                Kitc::StatusOfAll
             )?;
         }
     }

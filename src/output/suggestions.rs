@@ -1,9 +1,10 @@
 //! Completes suggested commands, so that they reach the same cluster when they are pasted.
 
 use itertools::Itertools as _;
+use kit_model::Kitc;
 
 /// Commands that act on one cluster.
-const OF_A_CLUSTER: &str = "apply backup docker drain events exec history pause plan reboot recover replace restore resume rollback ssh status upgrade";
+const OF_A_CLUSTER: &str = "apply backup destroy docker drain events exec history pause plan reboot recover replace restore resume rollback ssh status upgrade";
 
 /// Words that select a cluster, quoted for a shell.
 #[derive(Clone, Debug, Default)]
@@ -26,8 +27,12 @@ impl Suggestions {
             return command.to_owned();
         };
         let takes_options = OF_A_CLUSTER.split(' ').contains(&verb);
-        // `kitc apply` alone is the name of the command, and another manager needs other options.
-        if command == "kitc apply" || command.contains("--via") {
+        // The name of a command is no suggestion, and another manager needs other options.
+        let names = [Kitc::Apply, Kitc::Destroy, Kitc::Plan].map(|it| it.name());
+        if names.contains(&command.to_owned())
+            || command.contains("--via")
+            || command == Kitc::ReleaseOther.to_string()
+        {
             return command.to_owned();
         }
         if takes_options && self.is_environment && !words.contains(&"FILE") {
@@ -65,37 +70,4 @@ impl Suggestions {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn options_come_before_the_words_of_another_program() {
-        let suggestions = Suggestions {
-            cluster: Some("prod".to_owned()),
-            ..Suggestions::default()
-        };
-        assert_eq!(
-            suggestions.in_text("`kitc ssh db.a -- df -h`, `kitc docker node ls`"),
-            "`kitc ssh db.a --cluster prod -- df -h`, `kitc docker --cluster prod node ls`"
-        );
-    }
-
-    #[test]
-    fn commands_get_the_environment_or_the_name() {
-        let mut suggestions = Suggestions {
-            file: Some("envs/prod.kit".to_owned()),
-            is_environment: true,
-            options: " --state-dir s".to_owned(),
-            cluster: Some("prod".to_owned()),
-        };
-        assert_eq!(
-            suggestions.in_text("`kitc resume db.a`, see `kitc explain KIT7001`"),
-            "`kitc resume envs/prod.kit db.a --state-dir s`, see `kitc explain KIT7001`"
-        );
-        suggestions.is_environment = false;
-        assert_eq!(
-            suggestions.complete("kitc resume"),
-            "kitc resume --state-dir s --cluster prod"
-        );
-    }
-}
+mod tests;

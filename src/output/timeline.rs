@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use kit_model::{Level, Timestamp};
+use kit_model::{Kitc, Level, Timestamp};
 use kit_simulator::{
     DataOutcome, Fault, Line, Run, ServiceOutage, SimulatedCluster, TimelineActor,
 };
@@ -293,7 +293,11 @@ impl<'a> Page<'a> {
                     "Invariant {}: never {}",
                     violation.invariant, violation.never
                 )?;
-                writeln!(out, "`kitc explain {}` describes it.", violation.invariant)?;
+                writeln!(
+                    out,
+                    "`{}` describes it.",
+                    Kitc::Explain((&violation.invariant).into())
+                )?;
             }
             None => {
                 let recovery_time = run.converged_at - run.faults_over_at;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
-use kit_model::{DiskFacts, Level, MachineFacts};
+use kit_model::{DiskFacts, Kitc, Level, MachineFacts};
 use kit_operator::{ControllerStatus, Health, Operator, Report};
 
 use super::status_cache::ClusterStatus;
@@ -118,7 +118,11 @@ fn health_of(report: &Report, out: &mut Exposition) {
     for (name, help, holds) in [
         (
             "kit_cluster_problem",
-            "1 if a person should look: `kitc status` exits with 3.",
+            format!(
+                "1 if a person should look: `{}` exits with 3.",
+                Kitc::Status
+            )
+            .as_str(),
             report.health.needs_attention(),
         ),
         (
@@ -188,7 +192,10 @@ fn conditions_of(report: &Report, out: &mut Exposition) {
     out.family(
         "kit_conditions",
         GAUGE,
-        "Pending changes and problems, by code (`kitc explain CODE`).",
+        &format!(
+            "Pending changes and problems, by code (`{}`).",
+            Kitc::Explain("CODE".into())
+        ),
     );
     let mut conditions: BTreeMap<&str, u64> = BTreeMap::new();
     for condition in report.all_conditions() {

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use kit_compiler::{Argument, FileCommand};
 use kit_lang::Code;
 use url::Url;
 
@@ -55,7 +56,10 @@ impl<'f> Locked<'f> {
 
 impl Remotes for Locked<'_> {
     fn get(&mut self, url: &Url) -> Result<Vec<u8>, Refusal> {
-        let command = format!("run `kitc lock {}` to download and lock it", self.root);
+        let command = format!(
+            "run `{}` to download and lock it",
+            FileCommand::Lock(self.root.clone().into())
+        );
         let (files, directory) = (self.files, &self.directory);
         let lock = self.lock.get_or_insert_with(|| read_lock(files, directory));
         let lock = lock.as_ref().map_err(Clone::clone)?;
@@ -88,11 +92,19 @@ pub(crate) fn read_lock(files: &dyn Files, directory: &Path) -> Result<Lock, Ref
     };
     Lock::parse(&bytes).map_err(|no_lock| {
         let message = format!("{} is {}", path.display(), no_lock.reason);
-let help = "restore it from version control, or delete it and run `kitc lock` to lock the current versions";
-let refusal = Refusal::new(codes::INVALID_LOCK, message).with_help(help);
+        let lock = FileCommand::Lock(Argument::default());
+        let help = format!(
+            "restore it from version control, or delete it and run `{lock}` to lock the \
+             current versions"
+        );
+        let refusal = Refusal::new(codes::INVALID_LOCK, message).with_help(help);
         // Show the position only if the file is valid UTF-8.
-        let placed = String::from_utf8(bytes).ok().map(|text| Placed { name: path.display().to_string(), text: Rc::from(text), at: no_lock.at });
-Refusal { placed, ..refusal }
+        let placed = String::from_utf8(bytes).ok().map(|text| Placed {
+            name: path.display().to_string(),
+            text: Rc::from(text),
+            at: no_lock.at,
+        });
+        Refusal { placed, ..refusal }
     })
 }
 

@@ -1,5 +1,7 @@
 //! `kitc lock`: downloads remote modules and determines the files to write.
 
+use kit_compiler::FileCommand;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -153,7 +155,7 @@ impl Locking {
                 codes::NOT_LOCKED,
                 format!("cannot download {url}, because of --offline"),
             )
-            .with_help("run `kitc lock` without --offline")),
+            .with_help("run the same command without --offline")),
         }
     }
 }
@@ -172,7 +174,7 @@ impl Remotes for Locking {
             None if is_verifying => {
                 let message = format!("{LOCK_NAME} has no entry for {url}");
                 return Err(Refusal::new(codes::NOT_LOCKED, message)
-                    .with_help("run `kitc lock` without --verify"));
+                    .with_help("run the same command without --verify"));
             }
             None => Ok(None),
         };
@@ -193,7 +195,8 @@ impl Remotes for Locking {
                     "{url} has changed: {LOCK_NAME} has {pin}, the server returned {found}"
                 );
                 let help = format!(
-                    "check the changes, then accept them with `kitc lock FILE --update={url}`"
+                    "check the changes, then accept them with `{}`",
+                    FileCommand::UpdateLock(url.to_string().into())
                 );
                 return Err(Refusal::new(codes::LOCK_MISMATCH, message).with_help(help));
             }

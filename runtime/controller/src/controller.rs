@@ -355,7 +355,7 @@ impl RunningEffects {
                 let answer = async move {
                     let value = match hooks {
                         Hooks::Run => hook::run(&run, limit).await.map_err(EffectError::new),
-                        Hooks::Refuse => Err(EffectError::new(hook::REFUSED)),
+                        Hooks::Refuse => Err(EffectError::new(hook::refusal())),
                     };
                     Event::HookAnswered(id, value)
                 };

@@ -5,7 +5,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use kit_graph::Script;
-use kit_model::{Hook, HookRun};
+use kit_model::{Hook, HookRun, Kitc};
 use kit_system::process::{ScriptError, run_script};
 use kit_system::root_cause;
 use reqwest::{Client, StatusCode, Url, redirect};
@@ -29,8 +29,12 @@ pub enum Hooks {
 }
 
 /// Error of a hook with [`Hooks::Refuse`].
-pub(crate) const REFUSED: &str =
-    "its hook would run on your computer; add --run-hooks to `kitc apply` to allow that";
+pub(crate) fn refusal() -> String {
+    format!(
+        "its hook would run on your computer; add --run-hooks to `{}` to allow that",
+        Kitc::Apply.name()
+    )
+}
 
 /// Reason why a hook has no value.
 #[derive(Debug, thiserror::Error)]

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use itertools::Itertools;
 use kit_model::{
-    Address, BootInstant, Condition, DISK_WARNING_PERCENT, DiskFacts, Finding, MAX_OPEN_ALERTS,
-    Now, OperationKind, SentAlerts, SwarmService,
+    Address, BootInstant, Condition, DISK_WARNING_PERCENT, DiskFacts, Finding, Kitc,
+    MAX_OPEN_ALERTS, Now, OperationKind, SentAlerts, SwarmService,
 };
 use kit_operator::findings::{
     DISK_FULL, FLOATING_IP, NO_NODE, NOT_IN_DNS, NOT_SERVING, PORT_CLOSED, about_address,
@@ -205,7 +205,7 @@ impl AlertTimers {
 }
 
 fn alerts_of(manager: &Address, observation: Observation<'_>) -> Vec<AlertChange> {
-    let mut advice = "Run: kitc status".to_owned();
+    let mut advice = format!("Run: {}", Kitc::Status);
     let (kind, problem) = match observation {
         Observation::Cluster(report) => return alerts_of_report(report),
         Observation::Failed(why) => (
@@ -295,7 +295,7 @@ fn alerts_of_report(report: &Report) -> Vec<AlertChange> {
             && !report.members.iter().any(is_changing_peer)
         {
             let problem = format!("The change of {address} is on hold: {}", wait.message);
-            let advice = "Run: kitc status --all".to_owned();
+            let advice = format!("Run: {}", Kitc::StatusOfAll);
             add(NO_STANDBY, Finding { problem, advice });
         }
         if let Some(warning) = member.disk_warning() {
@@ -306,7 +306,7 @@ fn alerts_of_report(report: &Report) -> Vec<AlertChange> {
         if backup.problem.is_none() && backup.progress.is_none() {
             let name = backup.service.as_deref().unwrap_or("The Swarm");
             let problem = format!("{name} on {} has no known backup", backup.member);
-            let advice = "Run: kitc backup --data".to_owned();
+            let advice = format!("Run: {}", Kitc::BackUpData);
             alerts.push(AlertChange::start(
                 NO_BACKUP,
                 address.as_ref(),

@@ -12,7 +12,9 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use kit_controller::Monitor;
 use kit_graph::{Script, Secrets};
-use kit_model::{ContentHash, Leadership, Level, NotifierRank, NotifierState, SentAlerts, Spec};
+use kit_model::{
+    ContentHash, Kitc, Leadership, Level, NotifierRank, NotifierState, SentAlerts, Spec,
+};
 use kit_system::atomic_file;
 use kit_system::process::{ScriptError, run_script_with_secrets};
 use serde_json::json;
@@ -267,7 +269,7 @@ fn notification(cluster: &str, changes: &[AlertChange]) -> Option<(String, Strin
         .filter_map(|change| Some((change, change.line()?)));
     let (alerts, mut lines): (Vec<_>, Vec<_>) = entries.by_ref().take(MAX_LINES).unzip();
     if let more @ 1.. = entries.count() {
-        lines.push(format!("and {more} more. Run: kitc status"));
+        lines.push(format!("and {more} more. Run: {}", Kitc::Status));
     }
     let text = lines
         .iter()

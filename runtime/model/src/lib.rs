@@ -50,6 +50,7 @@ mod service_guard;
 mod slots;
 mod spec;
 mod store;
+mod suggested;
 mod swarm;
 mod swarm_options;
 mod text;
@@ -137,6 +138,7 @@ pub use spec::{
     changes_in_place, credentials_of, overlap,
 };
 pub use store::{CommitResult, StateVersion, StoreError};
+pub use suggested::{Kitc, Word, Words};
 pub use swarm::{
     Availability, Claim, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeRole, NodeState,
     OverlayNetwork, Reachability, SwarmView,

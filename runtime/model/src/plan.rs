@@ -8,8 +8,8 @@ use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Action, Address, BootInstant, ClusterState, HostWork, KeepReason, MachineId, NodeId,
-    ServiceHarm, ServiceShortage, VolumeId, millis, serde_millis,
+    Action, Address, BootInstant, ClusterState, HostWork, KeepReason, Kitc, MachineId, NodeId,
+    ServiceHarm, ServiceShortage, VolumeId, Word, millis, serde_millis,
 };
 
 /// Plan of the next requests.
@@ -533,8 +533,9 @@ pub enum Condition {
     #[display("its change is on hold for service {service}: {why}")]
     ImageUnavailable { service: String, why: String },
     #[display(
-        "the Swarm leader waits for the rollout of service {service}, which cannot start a task; see `kitc docker service ps --no-trunc {service}`"
-    )]
+        "the Swarm leader waits for the rollout of service {service}, which cannot start a \
+         task; see `{}`",
+        Kitc::ServiceTasks(service.into()))]
     RolloutStuck { service: String },
     /// An update does not start before the group's maintenance window opens, in `left`.
     #[display(
@@ -618,14 +619,8 @@ impl Condition {
     /// Returns the command that resolves it for `address`, if there is one. `FILE` is the cluster's
     /// file.
     #[must_use]
-    pub fn command(&self, address: Option<&Address>) -> Option<String> {
-        let address = address
-            // A shell would interpret the brackets and quotes of a key.
-            .map(|address| match address.as_str().contains('[') {
-                true => format!(" '{address}'"),
-                false => format!(" {address}"),
-            })
-            .unwrap_or_default();
+    pub fn command(&self, address: Option<&Address>) -> Option<Kitc> {
+        let member = || address.map(Word::from).unwrap_or_default();
         Some(match self {
             Self::Paused { .. }
             | Self::PausedAfterFailures { failures: 0, .. }
@@ -633,32 +628,28 @@ impl Condition {
                 why: crate::MoveObstacle::Failed(_),
                 ..
             }
-            | Self::StateFull { .. } => "kitc resume".to_owned(),
+            | Self::StateFull { .. } => Kitc::Resume,
             Self::VolumeDeleted {
                 has_snapshots: true,
-            } => format!("kitc replace{address} --snapshot"),
+            } => Kitc::FromSnapshot(member()),
             Self::VolumeDeleted { .. }
             | Self::NewNode {
                 keeps_disk: false, ..
-            } => {
-                format!("kitc replace{address} --new-volume")
-            }
-            Self::NewNode { .. } => format!("kitc replace{address} --rejoin"),
+            } => Kitc::NewVolume(member()),
+            Self::NewNode { .. } => Kitc::Rejoin(member()),
             Self::PausedAfterFailures { .. } | Self::MemberPaused { .. } => {
-                format!("kitc resume{address}")
+                address.map_or(Kitc::Resume, |it| Kitc::ResumeMember(it.into()))
             }
-            Self::UpdateStopped { because, .. } => format!("kitc resume {because}"),
-            Self::ServiceHarmed(harm) => format!("kitc resume {}", harm.address),
+            Self::UpdateStopped { because, .. } => Kitc::ResumeMember(because.into()),
+            Self::ServiceHarmed(harm) => Kitc::ResumeMember((&harm.address).into()),
             Self::ServiceWouldEnd { .. }
             | Self::WaitingForRoom {
                 is_overdue: true, ..
-            } => "kitc apply --allow-outage".to_owned(),
-            Self::RecoveryFailed { .. } | Self::NeedsRecovery { .. } => "kitc recover".to_owned(),
-            Self::PromotedByHand { node } => format!("kitc docker node demote {node}"),
-            Self::MassFailure { .. } | Self::WrongIp { .. } => format!("kitc replace{address}"),
-            Self::NeedsOutage | Self::OperatorTerminates { .. } => {
-                "kitc apply FILE --allow-outage".to_owned()
-            }
+            } => Kitc::AllowOutage,
+            Self::RecoveryFailed { .. } | Self::NeedsRecovery { .. } => Kitc::Recover,
+            Self::PromotedByHand { node } => Kitc::docker(["node", "demote", node.as_str()]),
+            Self::MassFailure { .. } | Self::WrongIp { .. } => Kitc::Replace(member()),
+            Self::NeedsOutage | Self::OperatorTerminates { .. } => Kitc::ApplyWithOutage,
 
             // The consent deletes data, so it is never a line to paste.
             Self::DataAtRisk { .. }
@@ -666,9 +657,7 @@ impl Condition {
             | Self::DataLost { .. }
             | Self::MoveBlocked { .. }
             | Self::StoreLost
-            | Self::NotServing { .. } => {
-                format!("kitc explain {}", self.code())
-            }
+            | Self::NotServing { .. } => Kitc::Explain(self.code().into()),
             _ => return None,
         })
     }

@@ -133,7 +133,7 @@ pub trait Provider: Send + Sync {
 
     /// Returns what a person must do about an error with this code. None if it can end by itself,
     /// or is not known.
-    fn remedy(&self, _code: &str) -> Option<&'static str> {
+    fn remedy(&self, _code: &str) -> Option<String> {
         None
     }
 

@@ -1,7 +1,7 @@
 //! Words for machines and volumes in messages. Each message is rendered once, in the words of the
 //! cluster's platform.
 
-use crate::{Action, Condition, Finding, Inventory, short_duration};
+use crate::{Action, Condition, Finding, Inventory, Kitc, short_duration};
 
 /// Words that a provider's users know.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -83,9 +83,10 @@ impl Condition {
                 "Kit tries again every 30s. Push the image, renew the login of the service, or load the image on another node"
             }
             Self::PromotedByHand { .. } => "Demote it on a manager",
-            Self::ServiceHarmed(_) => {
-                "The remaining machines stay. Go back with `kitc rollback`, or remove the cause and continue"
-            }
+            Self::ServiceHarmed(_) => &format!(
+                "The remaining machines stay. Go back with `{}`, or remove the cause and continue",
+                Kitc::Rollback
+            ),
             Self::WaitingForRoom {
                 is_overdue: true, ..
             } => {

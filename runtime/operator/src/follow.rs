@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use kit_model::{Address, ClusterState, Condition, GroupSpec, Spec, Versioned};
+use kit_model::{Address, ClusterState, Condition, GroupSpec, Kitc, Spec, Versioned};
 use kit_planner::{Drift, DriftKind, drift};
 use kit_system::{OperatorError, codes};
 use tokio::time::Instant;
@@ -296,6 +296,7 @@ fn not_up_to_date(time_limit: Duration, waits: &str, who: &str) -> OperatorError
         time_limit.as_secs()
     );
     not_converged(why).with_help(format!(
-        "the {who} continue; `kitc status` shows the reason"
+        "the {who} continue; `{}` shows the reason",
+        Kitc::Status
     ))
 }

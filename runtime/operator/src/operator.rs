@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use kit_controller::PacedListing;
 use kit_model::{
-    Address, ClusterClaim, ClusterUid, Hosts, Inventory, Provider, ProviderError, Spec, Wording,
+    Address, ClusterClaim, ClusterUid, Hosts, Inventory, Kitc, Provider, ProviderError, Spec,
+    Wording,
 };
 use kit_provider::Bootstrap;
 use kit_swarm::ManagerEngine;
@@ -245,7 +246,7 @@ impl Operator {
             codes::NOT_FORMED,
             format!("cluster {} is not created yet", self.cluster()),
         )
-        .with_help("create it with `kitc apply FILE`")
+        .with_help(format!("create it with `{}`", Kitc::Apply))
     }
 }
 

@@ -15,7 +15,7 @@ use itertools::{Itertools as _, chain};
 use kit_graph::Moves;
 use kit_model::{
     Address, ClusterClaim, ClusterState, ClusterUid, Condition, ControllerIdentity, Difference,
-    Generation, Inventory, Now, Plan, RevisionId, Spec, Wording,
+    Generation, Inventory, Kitc, Now, Plan, RevisionId, Spec, Wording,
 };
 use kit_planner::{ChangeRefused, Move, ReconcileState, RetryTracker};
 use kit_provider::Revision;
@@ -141,7 +141,8 @@ impl DryRun {
         } in differences.extract_if(.., |it| it.needs_replacement())
         {
             self.warnings.push(format!(
-                "{address} lacks {setting}, which only a new machine gets: `kitc replace {address}`"
+                "{address} lacks {setting}, which only a new machine gets: `{}`",
+                Kitc::Replace(address.as_str().into())
             ));
         }
         for difference in &differences {
@@ -260,9 +261,10 @@ impl Operator {
                 Ok(_) => self.state_lost(),
                 _ if let Some(destroyed) = self.if_destroyed(Some(&new.spec)).await => destroyed,
                 _ if self.route() == Route::ProviderOnly => self.needs_a_manager(&new.spec).await,
-                Err(why) => why.with_help(
-                    "run `kitc status`: it shows if the cluster recovers by itself, or what to do",
-                ),
+                Err(why) => why.with_help(format!(
+                    "run `{}`: it shows if the cluster recovers by itself, or what to do",
+                    Kitc::Status
+                )),
             });
         };
         let mut plan = self.plan_change(&view, state, committed, &new.spec).await?;
@@ -367,8 +369,9 @@ impl Operator {
                 {
                     view.specs.insert(Arc::clone(new));
                     return Ok(Some(format!(
-                        "{}; `kitc apply` with this file stores it again",
-                        error.message
+                        "{}; `{}` with this file stores it again",
+                        error.message,
+                        Kitc::Apply
                     )));
                 }
                 stored => view.specs.insert(stored?.spec),
@@ -495,8 +498,9 @@ impl Operator {
         if !unknown_versions.is_empty() {
             let managers = unknown_versions.iter().join(", ");
             planned.warnings.push(format!(
-                "this change needs a recent kitc on all managers, and the version on {managers} cannot be read from here; \
-                 `kitc upgrade` installs this one"
+                "this change needs a recent kitc on all managers, and the version on \
+                 {managers} cannot be read from here; `{}` installs this one",
+                Kitc::Upgrade
             ));
         }
         Ok(DryRun { review, ..planned })

@@ -10,7 +10,7 @@ pub(crate) mod managers;
 
 use std::time::Duration;
 
-use kit_model::{Address, ClusterUid, Inventory, Spec};
+use kit_model::{Address, ClusterUid, Inventory, Kitc, Spec};
 use kit_system::ssh::SshTunnel;
 use kit_system::{OperatorError, codes};
 
@@ -20,8 +20,12 @@ use crate::driver::Driver;
 use crate::{Operator, Progress, Result, Route};
 
 /// Advice for a cluster that may have no Swarm state left.
-const FROM_BACKUP: &str =
-    "if all managers have lost their Swarm state, `kitc restore` restores a backup";
+fn backup_advice() -> String {
+    format!(
+        "if all managers have lost their Swarm state, `{}` restores a backup",
+        Kitc::RestoreCluster
+    )
+}
 
 /// Options of a recovery.
 #[derive(Debug, Default)]
@@ -101,7 +105,7 @@ impl Operator {
         recovery: &Recovery,
     ) -> Result<(ClusterUid, Inventory)> {
         let not_formed = || {
-            let help = format!("create it with `kitc apply FILE`; {FROM_BACKUP}");
+            let help = format!("create it with `{}`; {}", Kitc::Apply, backup_advice());
             self.not_formed().with_help(help)
         };
         let uid = self.cluster_claim().await?.ok_or_else(not_formed)?.uid;
@@ -126,9 +130,12 @@ impl Operator {
         }
         if let Some(manager) = answers {
             let message = format!("{manager} answers, so the cluster does not need a recovery");
-            return Err(OperatorError::new(codes::MANAGERS_RUN, message).with_help(
-                "the controllers repair the other managers; `kitc status` shows the progress",
-            ));
+            return Err(
+                OperatorError::new(codes::MANAGERS_RUN, message).with_help(format!(
+                    "the controllers repair the other managers; `{}` shows the progress",
+                    Kitc::Status
+                )),
+            );
         }
         // If no manager can be reached, those that run may have a leader.
         if let Some(electors) = managers.electors(&inventory)
@@ -136,9 +143,12 @@ impl Operator {
         {
             let message =
                 format!("{electors} are running, which is enough to elect a Swarm leader");
-            return Err(OperatorError::new(codes::MANAGERS_RUN, message).with_causes(causes).with_help(
-                "only a login to them shows if they have a leader; `kitc explain KIT8030` says what that needs",
-            ));
+            return Err(OperatorError::new(codes::MANAGERS_RUN, message)
+                .with_causes(causes)
+                .with_help(format!(
+                    "only a login to them shows if they have a leader; `{}` says what that needs",
+                    Kitc::Explain("KIT8030".into())
+                )));
         }
         if self.has_hosts() {
             managers.check_hosts_are_lost(&inventory).await?;

@@ -8,7 +8,7 @@ mod tasks;
 
 use itertools::Itertools as _;
 use kit_model::{
-    Address, Availability, Node, NodeState, ServiceShortage, Spec, SwarmService, SwarmView,
+    Address, Availability, Kitc, Node, NodeState, ServiceShortage, Spec, SwarmService, SwarmView,
     Workload,
 };
 use kit_planner::{ServiceHealth, service_health, stranded_services};
@@ -80,7 +80,7 @@ impl ClusterView {
 }
 
 /// Returns why a service has no node, and the command that helps.
-fn explain_stranded(service: &SwarmService, swarm: &SwarmView, spec: &Spec) -> (String, String) {
+fn explain_stranded(service: &SwarmService, swarm: &SwarmView, spec: &Spec) -> (String, Kitc) {
     let name_of = |node: &Node| {
         node.address
             .as_ref()
@@ -91,7 +91,7 @@ fn explain_stranded(service: &SwarmService, swarm: &SwarmView, spec: &Spec) -> (
         let message = "Docker does not place its task, because the service was changed while that had no node";
         return (
             message.to_owned(),
-            format!("kitc docker service update --force {}", service.name),
+            Kitc::ForceUpdate((&service.name).into()),
         );
     }
     let homes = swarm
@@ -116,9 +116,9 @@ fn explain_stranded(service: &SwarmService, swarm: &SwarmView, spec: &Spec) -> (
         && spec.contains(address)
         && group.availability_of(address) == Availability::Active
     {
-        format!("kitc drain {address} --undo")
+        Kitc::UndoDrain(address.into())
     } else {
-        format!("kitc explain {NO_NODE}")
+        Kitc::Explain(NO_NODE.into())
     };
     (format!("no node accepts it: {why}"), command)
 }

@@ -12,7 +12,7 @@ mod versions;
 
 use std::time::Duration;
 
-use kit_model::{ClusterState, CommitResult, Condition, Spec, Versioned};
+use kit_model::{ClusterState, CommitResult, Condition, Kitc, Spec, Versioned};
 use kit_provider::Revision;
 use kit_swarm::failpoints::{Point, fail_point};
 use kit_system::{OperatorError, codes};
@@ -78,9 +78,13 @@ impl Operator {
             }
             // Not sent, so certainly not committed.
             if let Err(error) = next.to_bytes() {
-                return Err(OperatorError::from_source(codes::CHANGE_REFUSED, error).with_help(
-                    "wait until running operations have ended, or retry failed ones with `kitc resume`; then try again",
-                ));
+                return Err(
+                    OperatorError::from_source(codes::CHANGE_REFUSED, error).with_help(format!(
+                        "wait until running operations have ended, or retry failed ones with \
+                         `{}`; then try again",
+                        Kitc::Resume
+                    )),
+                );
             }
             if let Some(revision) = unstored.take() {
                 self.put(&reached, revision).await?;
@@ -118,7 +122,7 @@ impl Operator {
                 codes::COMMIT_UNKNOWN,
                 format!("cannot tell if the change was committed: {why}"),
             )
-            .with_help("`kitc history` shows it within a minute"),
+            .with_help(format!("`{}` shows it within a minute", Kitc::History)),
             None => OperatorError::new(
                 codes::NO_MANAGER_ANSWERS,
                 format!(
@@ -131,9 +135,16 @@ impl Operator {
     /// Error for a manager that answers without the cluster state that the cluster once had.
     pub(crate) fn state_lost(&self) -> OperatorError {
         let help = if self.has_hosts() {
-            "run `kitc destroy FILE --keep-swarm` and then `kitc apply FILE`: Kit takes the Swarm over again, and its services keep running"
+            format!(
+                "run `{}` and then `{}`: Kit takes the Swarm over again, and its services keep running",
+                Kitc::Release,
+                Kitc::Apply
+            )
         } else {
-            "`kitc explain KIT7004` has the steps that replace this Swarm with a backup"
+            format!(
+                "`{}` has the steps that replace this Swarm with a backup",
+                Kitc::Explain("KIT7004".into())
+            )
         };
         let lost = Condition::StoreLost;
         OperatorError::new(lost.code(), lost.to_string()).with_help(help)

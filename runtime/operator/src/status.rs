@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use itertools::chain;
 use kit_graph::Moves;
-use kit_model::{Address, Difference, Inventory, LoadBalancer, RevisionId, Spec, Timestamp};
+use kit_model::{Address, Difference, Inventory, Kitc, LoadBalancer, RevisionId, Spec, Timestamp};
 use kit_planner::{Next, drift};
 use kit_system::codes;
 use serde::{Serialize, Serializer};
@@ -337,7 +337,7 @@ impl Operator {
             {
                 let message =
                     format!("the Swarm has {field} {actual}, and the committed file has {wanted}");
-                let command = Some("kitc apply FILE".to_owned());
+                let command = Some(Kitc::Apply);
                 report
                     .conditions
                     .push(ConditionReport::urgent(codes::DRIFT, message, command));
@@ -356,9 +356,9 @@ impl Operator {
             };
             let command = Some(match setting {
                 kit_model::Setting::AtCreation(_) => {
-                    format!("kitc replace {}", address.current(&spec.moves))
+                    Kitc::Replace((&address.current(&spec.moves)).into())
                 }
-                _ => "kitc apply FILE".to_owned(),
+                _ => Kitc::Apply,
             });
             report.conditions.push(ConditionReport {
                 address: Some(address),

@@ -227,7 +227,7 @@ fn third_failure_asks_a_person() {
         reason.to_string(),
         "the data of app cannot move: 3 attempts have failed; last error: managers.m3: full"
     );
-    assert_eq!(reason.command(None).unwrap(), "kitc resume");
+    assert_eq!(reason.command(None).unwrap().to_string(), "kitc resume");
 }
 
 #[test]

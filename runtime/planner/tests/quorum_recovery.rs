@@ -520,7 +520,7 @@ fn assert_needs_recovery(outlook: &Outlook, why: &str) {
         panic!("{outlook:?}")
     };
     assert!(reason.to_string().contains(why), "{reason}");
-    assert_eq!(reason.command(None).as_deref(), Some("kitc recover"));
+    assert_eq!(reason.command(None), Some(kit_model::Kitc::Recover));
 }
 
 #[test]

@@ -186,7 +186,7 @@ pub trait Cloud: Send + Sync {
     }
 
     /// See [`kit_model::Provider::remedy`].
-    fn remedy(&self, _code: &str) -> Option<&'static str> {
+    fn remedy(&self, _code: &str) -> Option<String> {
         None
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kit_graph::Cluster;
-use kit_model::Provider;
+use kit_model::{Kitc, Provider};
 use kit_system::{OperatorError, codes};
 
 use crate::{Credentials, ProviderDefinition};
@@ -45,8 +45,13 @@ impl Registry {
             .map(|definition| format!(" or {}", definition.kind()))
             .collect();
         let message = format!("provider {kind} is not supported; expected sim.Provider{others}");
-        Err(OperatorError::new(codes::PROVIDER_NOT_SERVED, message)
-            .with_help("`kitc check` and `kitc compile` still work with this file"))
+        Err(
+            OperatorError::new(codes::PROVIDER_NOT_SERVED, message).with_help(format!(
+                "`{}` and `{}` still work with this file",
+                Kitc::Check.name(),
+                Kitc::Compile.name()
+            )),
+        )
     }
 
     /// True if the machines of the provider with this type are hosts that Kit did not create.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kit_graph::Graph;
-use kit_model::{RevisionId, Spec};
+use kit_model::{Kitc, RevisionId, Spec};
 use kit_system::{AnyError, OperatorError, ResultExt as _, codes};
 
 /// A revision ready to be committed.
@@ -65,6 +65,8 @@ impl Revision {
 #[must_use]
 pub fn damaged(revision: &RevisionId, source: impl Into<AnyError>) -> OperatorError {
     let what = format!("the stored revision {} is damaged", revision.short());
-    OperatorError::caused_by(codes::STATE_UNREADABLE, what, source)
-        .with_help("`kitc apply FILE` stores the committed revision again, if you give it the same file and parameters")
+    OperatorError::caused_by(codes::STATE_UNREADABLE, what, source).with_help(format!(
+        "`{}` stores the committed revision again, if you give it the same file and parameters",
+        Kitc::Apply
+    ))
 }

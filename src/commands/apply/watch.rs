@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
 use itertools::Itertools as _;
-use kit_model::{RevisionId, Spec};
+use kit_model::{Kitc, RevisionId, Spec};
 use kit_operator::{DestroyOutcome, Operator};
 use kit_provider::Revision;
 use kit_system::codes;
@@ -174,11 +174,11 @@ impl Apply {
         Box::pin(edit.converge(&compiled, &revision, None, console)).await?;
         match edit.consent.dry_run {
             true if compiled.is_committed() => {}
-            true if is_stale => console.warn(STALE_FILE),
+            true if is_stale => console.warn(&stale_file_warning()),
             true => write_line(
                 &console
                     .suggestions
-                    .in_text("`kitc apply FILE` commits this plan"),
+                    .in_text(&format!("`{}` commits this plan", Kitc::Apply)),
             ),
             false => history.applied = Some(id.clone()),
         }
@@ -191,8 +191,14 @@ const OTHER_COMMIT: &str = "Git has checked out another commit, so --watch does 
     Return to the former commit, or review this one and start the command again";
 
 /// Warning for a file that may lack the changes of the committed revision.
-pub(super) const STALE_FILE: &str = "the committed revision does not come from this copy of the file, so --watch does not commit it. \
-    `kitc history --source` prints the committed file; `kitc apply FILE` commits this one";
+pub(super) fn stale_file_warning() -> String {
+    format!(
+        "the committed revision does not come from this copy of the file, so --watch does not commit it. \
+    `{}` prints the committed file; `{}` commits this one",
+        Kitc::CommittedSource,
+        Kitc::Apply
+    )
+}
 
 /// Revisions that a watched file has had.
 struct FileHistory {

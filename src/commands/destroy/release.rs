@@ -2,6 +2,7 @@
 
 use std::io::Write as _;
 
+use kit_model::Kitc;
 use kit_system::ssh::SshLogin;
 
 use crate::cluster::ClusterArgs;
@@ -27,7 +28,7 @@ pub(super) async fn run(
         let why =
             format!("only hosts of std/ssh can be released, and cluster {name} uses {provider}");
         return Err(Failure::new(kit_system::codes::PROVIDER_NOT_SERVED, why)
-            .with_help("`kitc pause` stops all changes and repairs"));
+            .with_help(format!("`{}` stops all changes and repairs", Kitc::Pause)));
     }
     let confirm = |hosts: &[(kit_model::Address, std::net::IpAddr)], silent: &[String]| {
         writeln!(

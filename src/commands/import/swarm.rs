@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use itertools::Itertools as _;
-use kit_model::{Availability, DOCKER_POOL, IpNet, SwarmSettings};
+use kit_model::{Availability, DOCKER_POOL, IpNet, Kitc, SwarmSettings};
 use kit_ssh::{FoundNode, FoundSwarm};
 use kit_system::codes;
 use kit_system::ssh::SshLogin;
@@ -55,9 +55,9 @@ impl Swarm {
     /// Writes the file, and continues as `kitc apply FILE`.
     pub(super) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let file_name = files::display_path(&self.file);
-        let file = files::quoted_path(&self.file);
+        let apply = Kitc::ApplyFile(file_name.as_str().into());
         if self.file.exists() {
-            let help = format!("choose another name, or continue with `kitc apply {file}`");
+            let help = format!("choose another name, or continue with `{apply}`");
             return Err(files::exists(&self.file).with_help(help));
         }
         let login = SshLogin::parse(&self.via)?;
@@ -75,7 +75,7 @@ impl Swarm {
                 printable_line(&node.hostname)
             )?;
         }
-        let help = format!("edit the file if you like; `kitc apply {file}` continues");
+        let help = format!("edit the file if you like; `{apply}` continues");
         Apply::of_input(
             Input::new(self.file, InputArgs::default()),
             ClusterArgs::default(),

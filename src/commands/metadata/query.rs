@@ -8,6 +8,7 @@ use kit_graph::Value;
 use kit_lang::ast::{AstNode as _, Decl, Expr};
 use kit_lang::{Diagnostic, SourceId, Span};
 use kit_loader::Project;
+use kit_model::Kitc;
 
 use super::scope::Scope;
 use crate::codes;
@@ -119,8 +120,8 @@ fn ask(scope: &Scope, mut lookups: Vec<Lookup>, resolver: &mut DataSourceResolve
         .iter()
         .any(|it| !it.ambient && it.provider.is_none());
     resolver.default_help = Some(match lacks_provider {
-        true => "to use the settings of a provider, add --file FILE or --cluster NAME",
-        false => "`kitc metadata tree` describes the data sources",
+        true => "to use the settings of a provider, add --file FILE or --cluster NAME".to_owned(),
+        false => format!("`{}` describes the data sources", Kitc::DataSources),
     });
     resolver.answer(&lookups)
 }

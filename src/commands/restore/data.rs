@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use itertools::Itertools as _;
 use kit_backup::{Choice, Job, StoredBackup, choose};
-use kit_model::{Address, Consistency, Repository, Timestamp};
+use kit_model::{Address, Consistency, Kitc, Repository, Timestamp};
 use kit_operator::{DataLayout, Operator, Progress as _};
 use kit_provider::Revision;
 use kit_swarm::{Backup, ServiceDefinition};
@@ -159,7 +159,11 @@ impl DataArgs {
             }
         }
         if self.at.is_some() && !tried.is_empty() && failures.is_empty() {
-            console.print("Later backups stay, and the next restore takes the newest. If this data is right, run `kitc backup --data`")?;
+            console.print(&format!(
+                "Later backups stay, and the next restore takes the newest. If this data is \
+                 right, run `{}`",
+                Kitc::BackUpData
+            ))?;
         }
         if tried.is_empty() && failures.is_empty() {
             console.print("no member waits for data")?;
@@ -177,16 +181,25 @@ impl DataArgs {
                     NO_SUCH_MEMBER,
                     format!("cluster {} has no member {given}", layout.spec.cluster),
                 )
-                .with_help(
-                    "`kitc status` lists the members; a file of `kitc backup` needs --identity",
-                )
+                .with_help(format!(
+                    "`{}` lists the members; a file of `{}` needs --identity",
+                    Kitc::Status,
+                    Kitc::Backup.name()
+                ))
             })
         };
         if name.contains('.') && self.on.is_none() {
             let member = member_of(&name.into())?;
             let Some(services) = layout.lost.get(&member) else {
-                return Err(Failure::new(DATA_NOT_RESTORED, format!("{name} waits for no data; nothing was changed"))
-                    .with_help("if its disk is lost, `kitc status` says how it gets a new one; to go back in time, name a service"));
+                return Err(Failure::new(
+                    DATA_NOT_RESTORED,
+                    format!("{name} waits for no data; nothing was changed"),
+                )
+                .with_help(format!(
+                    "if its disk is lost, `{}` says how it gets a new one; to go back in \
+                         time, name a service",
+                    Kitc::Status
+                )));
             };
             return Ok([(member, services.clone())].into());
         }
@@ -211,9 +224,10 @@ impl DataArgs {
             .with_help("choose one of them with --on")
         })?;
         if members.is_empty() {
-            return Err(no_such_service(name).with_help(
-                "`kitc status` lists the services with data, and --on chooses another member",
-            ));
+            return Err(no_such_service(name).with_help(format!(
+                "`{}` lists the services with data, and --on chooses another member",
+                Kitc::Status
+            )));
         }
         Ok(members
             .into_iter()
@@ -379,12 +393,14 @@ async fn next_members(
             Some(awaited.map(|it| jobs.name_of(it)).join(", ")).filter(|it| !it.is_empty())?;
         if begun.elapsed() > spec.time_for_starts(JOIN_WITHIN) {
             failures.push(format!(
-                "{awaited}: no ready node; `kitc status` has the reason"
+                "{awaited}: no ready node; `{}` has the reason",
+                Kitc::Status
             ));
             return None;
         }
         display.waits_for(&format!(
-            "a ready node of {awaited}; `kitc status` says if that needs you"
+            "a ready node of {awaited}; `{}` says if that needs you",
+            Kitc::Status
         ));
         tokio::time::sleep(POLL_EVERY).await;
         // A manager that joins may cause an election.
@@ -476,7 +492,11 @@ impl Step {
                 return Err(Failure::new(DATA_NOT_RESTORED, printable_line(&why)));
             }
             if !self.has_all_slots {
-                console.print(&format!("{name} has other slots, so {shown} still takes no task. Restore those, and run `kitc resume {shown} --restored {name}`"))?;
+                console.print(&format!(
+                    "{name} has other slots, so {shown} still takes no task. Restore those, \
+                     and run `{}`",
+                    Kitc::ResumeRestored(shown.into(), name.into())
+                ))?;
                 return console.flush();
             }
             let (changed, left) = jobs

@@ -8,6 +8,7 @@ use std::io::Write;
 
 use itertools::Itertools as _;
 use kit_graph::Value;
+use kit_model::Kitc;
 use kit_operator::ChangedValue;
 
 use super::{ClusterDiff, Report, Verdict, write_skipped};
@@ -59,7 +60,10 @@ pub(crate) fn write_markdown(
     }
     let is_complete = block_size(&fields) <= MAX_FIELD_BYTES;
     if !is_complete {
-        text += "\n**Too many fields change to name them all. Review the output of `kitc diff` instead.**\n";
+        text += &format!(
+            "\n**Too many fields change to name them all. Review the output of `{}` instead.**\n",
+            Kitc::Diff.name()
+        );
     }
     if !fields.is_empty() {
         text += &format!(
@@ -205,7 +209,7 @@ fn code_block(text: &[u8], max_bytes: usize) -> String {
         block.push('\n');
     }
     if is_cut {
-        block += "… (`kitc diff` prints the rest)\n";
+        block += &format!("… (`{}` prints the rest)\n", Kitc::Diff.name());
     }
     let fence = "`".repeat(backticks(&block).max(2) + 1);
     format!("{fence}diff\n{block}{fence}")

@@ -6,6 +6,7 @@ use super::super::{Evaluator, Mode};
 use super::requires::with_mentions;
 use crate::codes;
 use crate::hir::{DefKind, ExprId, Item, Program, Refinement, RequireDecl, Ty};
+use crate::suggested::FileCommand;
 use crate::value::{Data, Origin, Unknown, Value};
 
 impl<'a> Evaluator<'a> {
@@ -111,8 +112,10 @@ impl<'a> Evaluator<'a> {
             Unknown::Lookup(module, expr) => (
                 codes::NEEDED_EARLIER,
                 program.expr_span(module, expr),
-                "write the answers with `kitc metadata snapshot`, and pass them with --metadata"
-                    .to_owned(),
+                format!(
+                    "write the answers with `{}`, and pass them with --metadata",
+                    FileCommand::Snapshot
+                ),
             ),
         };
         let message = format!(

@@ -18,7 +18,7 @@ use std::time::Duration;
 use content::Content;
 use find::AttachedDisk;
 use itertools::Itertools as _;
-use kit_model::{BootDisk, BootDocument, DataDisk, DiskFacts, Usage};
+use kit_model::{BootDisk, BootDocument, DataDisk, DiskFacts, Kitc, Usage};
 use kit_planner::{DiskName, DiskStep, disk as decide};
 use kit_system::atomic_file;
 use kit_system::mounts::is_mounted;
@@ -128,7 +128,8 @@ impl<'a> Disk<'a> {
                 let why =
                     format!("{label}: its file system is damaged, and was not changed: {why}");
                 return Err(BootError::new(ErrorKind::NoVolume, why).with_help(format!(
-                    "make a snapshot first; then repair it with `e2fsck -f {device}`, and run `kitc boot`"
+                    "make a snapshot first; then repair it with `e2fsck -f {device}`, and run `{}`",
+                    Kitc::Boot
                 )));
             }
             fs::create_dir_all(self.place).context(ErrorKind::NoVolume, &label)?;
@@ -262,8 +263,12 @@ impl<'a> Disk<'a> {
         let number = major_and_minor(mounted.dev());
         let why =
             format!("the file system at {place} (device {number}) is not disk {serial} ({device})");
-        Err(BootError::new(ErrorKind::WrongVolume, why)
-            .with_help(format!("check /etc/fstab, unmount {place}, and run `kitc boot`, which mounts the disk itself")))
+        Err(
+            BootError::new(ErrorKind::WrongVolume, why).with_help(format!(
+                "check /etc/fstab, unmount {place}, and run `{}`, which mounts the disk itself",
+                Kitc::Boot
+            )),
+        )
     }
 
     fn refused(&self, at: &AttachedDisk, why: &str, content: &Content) -> BootError {
@@ -272,8 +277,10 @@ impl<'a> Disk<'a> {
         let help = match &content.copy {
             Some(copy) if copy.uuid == self.name.uuid => format!(
                 "nothing was changed; make a snapshot first, then restore the superblock with `e2fsck -b {} -B {} {device}`, and run \
-                 `kitc boot`",
-                copy.block, copy.block_bytes
+                 `{}`",
+                copy.block,
+                copy.block_bytes,
+                Kitc::Boot
             ),
             _ => "nothing was changed; check to which machine the disk belongs".to_owned(),
         };

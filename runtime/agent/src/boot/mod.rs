@@ -35,7 +35,7 @@ use host_keys::HostKeys;
 pub use host_name::keep_host_name;
 use join::{JoinAttempts, NoAnswer};
 use kit_join::Answer;
-use kit_model::{BootDocument, BootReport, BootStage, EnsembleReport, Spec};
+use kit_model::{BootDocument, BootReport, BootStage, EnsembleReport, Kitc, Spec};
 use kit_planner::{BootRefusal, BootStep, SwarmEntry, VolumeRecord, boot, boot_new_cluster};
 use kit_provider::Registry;
 use kit_swarm::{Backup, Engine, EngineError, SwarmMembership, run_command};
@@ -308,7 +308,10 @@ impl Machine<'_> {
             None => {
                 self.steps.is(
                     "boot-waits",
-                    "waiting for another `kitc boot` on this machine",
+                    format!(
+                        "waiting for another `{}` on this machine",
+                        Kitc::Boot.name()
+                    ),
                 );
                 FileLock::take(&path, OTHER_BOOT_TIMEOUT)
                     .await
@@ -569,9 +572,10 @@ impl Machine<'_> {
                 let why = format!("Docker is not started: {reason}");
                 BootError::new(ErrorKind::EngineStaysOff, why).with_help(format!(
                     "to let it join as a new node with the other data on its volume, run \
-                     `kitc replace {} --rejoin` on another manager; if no manager is left, run \
-                     `kitc recover`",
-                    self.document.address
+                     `{}` on another manager; if no manager is left, run \
+                     `{}`",
+                    Kitc::Rejoin((&self.document.address).into()),
+                    Kitc::Recover
                 ))
             }
             BootStep::Refuse(refusal) => self.refused(&refusal),
@@ -603,7 +607,7 @@ impl Machine<'_> {
         if is_reported {
             self.steps.is(
                 "boot-told",
-                "reported this to the managers; `kitc status` shows it",
+                format!("reported this to the managers; `{}` shows it", Kitc::Status),
             );
         } else {
             self.steps.warn(
@@ -790,7 +794,10 @@ impl Machine<'_> {
                         time_limit.as_secs()
                     ),
                 )
-                .with_help("run `kitc status` on a manager to see the reason"));
+                .with_help(format!(
+                    "run `{}` on a manager to see the reason",
+                    Kitc::Status
+                )));
             }
             if last_message != progress && expected.is_none() {
                 self.steps.is("boot-swarm", progress.clone());
@@ -837,7 +844,10 @@ impl Machine<'_> {
                     ErrorKind::TicketRefused,
                     format!("the managers refused the join ticket: {why}"),
                 )
-                .with_help("run `kitc status` on a manager to see if the machine is replaced"));
+                .with_help(format!(
+                    "run `{}` on a manager to see if the machine is replaced",
+                    Kitc::Status
+                )));
             }
         };
         let addresses = kit_swarm::NodeAddresses {

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use kit_model::ManagerState;
+use kit_model::{Kitc, ManagerState};
 use kit_swarm::{Engine, committed_on_disk, node_on_disk};
 use kit_system::atomic_file::if_exists;
 use kit_system::clock::{Clock as _, SystemClock};
@@ -60,8 +60,12 @@ impl Machine<'_> {
             "{} has no Raft state of a manager, so the new Swarm would be empty",
             state.display()
         );
-        Err(BootError::new(ErrorKind::NotInSwarm, why)
-            .with_help("the Swarm was not started again; `kitc recover` names the manager with the newest state"))
+        Err(
+            BootError::new(ErrorKind::NotInSwarm, why).with_help(format!(
+                "the Swarm was not started again; `{}` names the manager with the newest state",
+                Kitc::Recover
+            )),
+        )
     }
 
     /// Renames the file in which Docker records that its node was in a Swarm. Docker must not run.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kit_graph::ClusterKey;
 use kit_model::{
-    BootDocument, CommitResult, NodeRole, StateStore as _, StoreError, SwarmControl as _,
+    BootDocument, CommitResult, Kitc, NodeRole, StateStore as _, StoreError, SwarmControl as _,
 };
 use kit_planner::{BootRefusal, BootStep, VolumeRecord, begin_restore, boot};
 use kit_swarm::{Backup, BackupError, Engine, ManagerEngine};
@@ -169,9 +169,8 @@ impl Machine<'_> {
         self.steps.is("boot-restore", "waiting for the backup");
         if !wait_for(&path, JOIN_TIMEOUT).await {
             let why = "this machine waits for a backup";
-            return Err(
-                BootError::new(ErrorKind::NotInSwarm, why).with_help("run `kitc restore` again")
-            );
+            return Err(BootError::new(ErrorKind::NotInSwarm, why)
+                .with_help(format!("run `{}` again", Kitc::RestoreCluster)));
         }
         let archive = fs::read(&path).at_path(&path)?;
         let backup = read_backup(&archive, &self.document)?;

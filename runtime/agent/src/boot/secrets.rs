@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use kit_graph::{Graph, Script, Secrets};
 use kit_join::Answer;
-use kit_model::Spec;
 use kit_model::StateStore as _;
+use kit_model::{Kitc, Spec};
 use kit_provider::Credentials;
 use kit_swarm::SwarmMembership;
 use kit_system::atomic_file;
@@ -123,8 +123,12 @@ impl Machine<'_> {
             }
             None => {
                 let why = format!("no manager sent the secrets of the setup script: {last_reply}");
-                Err(BootError::new(ErrorKind::SetupFailed, why)
-                    .with_help("run `kitc status` on a manager to see the state of this machine"))
+                Err(
+                    BootError::new(ErrorKind::SetupFailed, why).with_help(format!(
+                        "run `{}` on a manager to see the state of this machine",
+                        Kitc::Status
+                    )),
+                )
             }
         }
     }
@@ -211,7 +215,8 @@ impl Machine<'_> {
             return read(&path);
         }
         let why = "the operator has not sent the secrets of the cluster";
-        Err(BootError::new(ErrorKind::SetupFailed, why).with_help("run `kitc apply` again"))
+        Err(BootError::new(ErrorKind::SetupFailed, why)
+            .with_help(format!("run `{}` again", Kitc::Apply)))
     }
 
     /// Waits until Docker is a manager that answers.

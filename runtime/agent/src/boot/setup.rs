@@ -12,7 +12,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use kit_graph::{MAX_SCRIPT_BYTES, Script, SecretText, Secrets, Value};
-use kit_model::BootStage;
+use kit_model::{BootStage, Kitc};
 use kit_system::file_lock::FileLock;
 use kit_system::{atomic_file, private_directory};
 use tokio::process::Command;
@@ -214,8 +214,9 @@ pub(super) async fn run(
     match command.status().await {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(kind.failed(status).with_help(format!(
-            "the script is {}; `kitc ssh --logs` for this member shows its output; it runs again with the next attempt",
-            path.display()
+            "the script is {}; `{}` shows its output; it runs again with the next attempt",
+            path.display(),
+            Kitc::Logs("MEMBER".into())
         ))),
         Err(error) => Err(kind.failed(format!("cannot run it: {error}"))),
     }

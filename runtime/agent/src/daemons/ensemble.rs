@@ -14,7 +14,7 @@ use itertools::Itertools as _;
 use kit_graph::Secrets;
 use kit_model::{
     Address, BootDocument, BootInstant, EnsembleOrders, EnsembleReport, EnsembleScripts,
-    Generation, Membership,
+    Generation, Kitc, Membership,
 };
 use kit_system::atomic_file;
 use kit_system::clock::{Clock as _, SystemClock};
@@ -309,8 +309,12 @@ pub(crate) async fn prepare(
                 "no manager sent its orders within {} s",
                 time_limit.as_secs()
             );
-            return Err(BootError::new(ErrorKind::SetupFailed, why)
-                .with_help("run `kitc status` on a manager to see the state of this machine"));
+            return Err(
+                BootError::new(ErrorKind::SetupFailed, why).with_help(format!(
+                    "run `{}` on a manager to see the state of this machine",
+                    Kitc::Status
+                )),
+            );
         }
     };
     member

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use kit_model::{Action, Address, Generation, Inventory, Spec, Step, Timestamp};
+use kit_model::{Action, Address, Generation, Inventory, Kitc, Spec, Step, Timestamp};
 use kit_planner::{RESTORE_PAUSE, identify_nodes, machines_outside};
 use kit_provider::{Revision, Transport as _};
 use kit_swarm::{Backup, BackupOrigin};
@@ -67,7 +67,7 @@ impl Operator {
             if let Some((member, _)) = new_hosts.iter().find(|(_, host)| host.is_adopted) {
                 let why = format!("the host of {member} is a node of a running Swarm");
                 return Err(OperatorError::new(codes::MANAGERS_RUN, why)
-                    .with_help("`kitc apply FILE` takes that Swarm over"));
+                    .with_help(format!("`{}` takes that Swarm over", Kitc::Apply)));
             }
             // The listing cannot tell a host that was installed again from one that is off.
             inventory
@@ -121,9 +121,11 @@ impl Operator {
                     OperatorError::caused_by(codes::RESTORE_REFUSED, what, error)
                 }
             };
-            return Err(refusal.with_help(
-                "`kitc recover` without a backup uses that state; `kitc explain KIT8057` says how to give it up",
-            ));
+            return Err(refusal.with_help(format!(
+                "`{}` without a backup uses that state; `{}` says how to give it up",
+                Kitc::Recover,
+                Kitc::Explain("KIT8057".into())
+            )));
         }
         Ok(())
     }
@@ -140,9 +142,12 @@ impl Operator {
                 "the Swarm on {manager} runs from a backup, and Kit cannot read from which one"
             ),
         };
-        Err(OperatorError::new(codes::RESTORE_REFUSED, why).with_help(
-            "finish that restore with its own backup; `kitc explain KIT8057` says how to give its state up",
-        ))
+        Err(
+            OperatorError::new(codes::RESTORE_REFUSED, why).with_help(format!(
+                "finish that restore with its own backup; `{}` says how to give its state up",
+                Kitc::Explain("KIT8057".into())
+            )),
+        )
     }
 
     /// Returns the manager if the Swarm runs from a backup, and its restore is not finished.
@@ -208,8 +213,8 @@ impl Operator {
             archive: Some(backup.to_archive().with_code(codes::BAD_BACKUP)?),
         };
         let help = format!(
-            "`kitc ssh {} --logs` shows its boot; run the same command again to start over",
-            origin.member
+            "`{}` shows its boot; run the same command again to start over",
+            Kitc::Logs((&origin.member).into())
         );
         while let Some(waits_for) = run.round().await? {
             run.driver
@@ -334,7 +339,7 @@ impl RestoreRun<'_> {
                         "the volume of {member} has a Swarm state, so its new machine uses that"
                     );
                     return Err(OperatorError::new(codes::RESTORE_REFUSED, why)
-                        .with_help("`kitc recover` without a backup continues"));
+                        .with_help(format!("`{}` without a backup continues", Kitc::Recover)));
                 }
                 return Ok(Some(format!("{member} to accept the backup: {error}")));
             }

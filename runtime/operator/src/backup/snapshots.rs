@@ -1,6 +1,6 @@
 //! Snapshots and retired volumes, from which a member can get its data back.
 
-use kit_model::{Address, ClusterUid, Snapshot, Spec, Volume};
+use kit_model::{Address, ClusterUid, Kitc, Snapshot, Spec, Volume};
 use kit_planner::ChangeRefused;
 use kit_system::{OperatorError, codes};
 
@@ -30,9 +30,10 @@ impl Operator {
             }
             Some((_, None)) if address.slot().is_some() => "only members have volumes",
             Some((_, None)) => "it has no volume",
-            Some(_) if self.provider().snapshots().is_none() => {
-                "the provider of this cluster takes none; `kitc backup` saves the Swarm's state"
-            }
+            Some(_) if self.provider().snapshots().is_none() => &format!(
+                "the provider of this cluster takes none; `{}` saves the Swarm's state",
+                Kitc::Backup
+            ),
             Some((_, Some(volume))) if volume.snapshots.is_none() => {
                 "add `snapshots = { every = 24h }` to its volume"
             }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
 use kit_graph::{Cluster, Graph};
+use kit_model::Kitc;
 use kit_provider::{OperatorProvider, ProviderDefinition, Registry, Revision};
 use kit_system::atomic_file::if_exists;
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, file_name, private_directory};
@@ -221,9 +222,10 @@ impl Clusters<'_> {
                 return Ok(name.to_owned());
             }
             (None, [only]) => return Ok(only.clone()),
-            (Some(_), []) => {
-                "create one with `kitc apply FILE`, or set another directory with `--state-dir DIR`"
-            }
+            (Some(_), []) => &format!(
+                "create one with `{}`, or set another directory with `--state-dir DIR`",
+                Kitc::Apply
+            ),
             (Some(_), _) => &format!("it has: {names}"),
             (None, []) => {
                 "add the cluster's file, `--via ssh://USER@MANAGER`, or another directory with `--state-dir DIR`"

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kit_controller::{JoinService, ThisMachine};
 use kit_graph::Graph;
-use kit_model::{Address, BootDocument, Condition, Spec, StateStore as _, StoreError};
+use kit_model::{Address, BootDocument, Condition, Kitc, Spec, StateStore as _, StoreError};
 use kit_provider::{Credentials, Registry, Revision, damaged};
 use kit_swarm::{Engine, EngineUnit, ManagerEngine};
 use kit_system::event_log::EventSink;
@@ -240,7 +240,8 @@ async fn open_manager(
     let check_docker = match tunnel {
         Some(_) => &format!(
             "`docker info` on {at} must show a Swarm with a leader, and your user there needs sudo or the group \
-             docker. Without a leader, use `kitc status FILE` without --via"
+             docker. Without a leader, use `{}` without --via",
+            Kitc::StatusWithFile
         ),
         None => "`docker info` must show a Swarm with a leader",
     };
@@ -268,11 +269,15 @@ async fn open_manager(
     let manager = ManagerEngine::without_unit(engine, uid).map_err(|error| {
         no_manager(&format!("has an invalid cluster state: {error}")).with_source(error)
     })?;
-    let graph = committed(&manager).await.map_err(|error| match error.code {
+    let graph = committed(&manager)
+        .await
+        .map_err(|error| match error.code {
             codes::NO_MANAGER_ANSWERS => error.with_help(check_docker),
-            _ => error.with_help(
-                "on a manager, `sudo kitc apply FILE` stores it again, if you give it the same file and parameters",
-            ),
+            _ => error.with_help(format!(
+                "on a manager, `sudo {}` stores it again, if you give it the same file \
+                     and parameters",
+                Kitc::Apply
+            )),
         })?;
     // A manager without the label of its member can answer, too.
     let member = identity.address.unwrap_or("this-manager".into());

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use kit_model::{
-    Address, ClusterState, HostState, Inventory, LeaderDetector, Leadership, Spec, StateStore,
-    StoreError, SwarmControl, Versioned,
+    Address, ClusterState, HostState, Inventory, Kitc, LeaderDetector, Leadership, Spec,
+    StateStore, StoreError, SwarmControl, Versioned,
 };
 use kit_provider::AccessError;
 use kit_swarm::{Engine, ManagerEngine, is_no_leader_error};
@@ -189,7 +189,11 @@ impl Operator {
             } else {
                 format!("no manager of {} answers", self.cluster())
             };
-            let help = "`kitc status` shows which machines run; if the Swarm just lost its leader, try again in 20 s";
+            let help = format!(
+                "`{}` shows which machines run; if the Swarm just lost its leader, try again \
+                 in 20 s",
+                Kitc::Status
+            );
             OperatorError::new(codes::NO_MANAGER_ANSWERS, message)
                 .with_causes(errors.iter().map(describe).collect())
                 .with_source(ManagerErrors(errors))

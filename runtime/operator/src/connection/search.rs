@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use futures_util::TryFutureExt as _;
-use kit_model::Spec;
+use kit_model::{Kitc, Spec};
 use kit_system::ssh::{FindManagers, SshTunnel, first_success};
 use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::task::spawn_blocking;
@@ -78,10 +78,16 @@ impl Operator {
         let port = spec
             .seed()
             .map_or(22, |seed| kit_provider::ssh_port(spec, &seed.address));
-        OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes).with_help(format!(
-            "nothing was committed. If ssh times out, allow port {port} from this computer's address in the file, and run `kitc apply`. If the managers are down, \
-             `kitc recover` starts them. `kitc explain KIT8030` says what else a login needs",
-        ))
+        OperatorError::new(codes::NOT_REACHABLE, why)
+            .with_causes(causes)
+            .with_help(format!(
+                "nothing was committed. If ssh times out, allow port {port} from this computer's \
+             address in the file, and run `{}`. If the managers are down, `{}` starts them. \
+             `{}` says what else a login needs",
+                Kitc::Apply,
+                Kitc::Recover,
+                Kitc::Explain("KIT8030".into())
+            ))
     }
 
     /// Returns the search for managers that a tunnel runs on its own thread. After an error, the

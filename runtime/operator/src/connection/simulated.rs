@@ -8,7 +8,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kit_controller::{Context, spec_of};
 use kit_graph::Graph;
-use kit_model::{Address, BootDocument, BootReport, Host, HostState, MachineState, Policy, millis};
+use kit_model::{
+    Address, BootDocument, BootReport, Host, HostState, Kitc, MachineState, Policy, millis,
+};
 use kit_sim::{CloudFault, Engine, Sender, SimCloud, SimFile, SimFileError, SimSettings};
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, private_directory, random};
@@ -295,8 +297,10 @@ impl SimulatedCloud {
     fn inflict(&self, fault: &CloudFault) -> Result<()> {
         self.with_cloud(|cloud| cloud.inject(fault))?
             .map_err(|error| {
-                OperatorError::new(codes::SIM_REFUSED, error)
-                    .with_help("`kitc simulate status` shows the simulated machines")
+                OperatorError::new(codes::SIM_REFUSED, error).with_help(format!(
+                    "`{}` shows the simulated machines",
+                    Kitc::SimulatedStatus
+                ))
             })
     }
 

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kit_model::{Address, Inventory, Machine, MachineId, MachineState};
+use kit_model::{Address, Inventory, Kitc, Machine, MachineId, MachineState};
 use kit_provider::user_data::{WAITS_FOR_PROGRAM, WRITE_SECRETS};
 use kit_provider::{AccessError, Transport as _};
 use kit_system::console::{BootState, ConsoleLog};
@@ -124,11 +124,16 @@ impl<'a> Driver<'a> {
                     .machine_of(address)
                     .and_then(|it| it.properties.get("setup_for")?.as_str());
                 let next = match setup_for {
-                    Some("new") => "run `kitc destroy`, which keeps the volumes, and `kitc apply`",
-                    _ => "run `kitc apply` again: it replaces the machine",
+                    Some("new") => format!(
+                        "run `{}`, which keeps the volumes, and `{}`",
+                        Kitc::Destroy,
+                        Kitc::Apply
+                    ),
+                    _ => format!("run `{}` again: it replaces the machine", Kitc::Apply),
                 };
                 let help = format!(
-                    "`kitc ssh {address} --logs` shows more. If the file is wrong, correct it and {next}"
+                    "`{}` shows more. If the file is wrong, correct it and {next}",
+                    Kitc::Logs(address.into())
                 );
                 return Err(error.with_causes(log.messages).with_help(help));
             }

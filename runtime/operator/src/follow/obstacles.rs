@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use kit_model::{
-    Address, BlockedCondition, ClusterState, Condition, MachineState, MoveObstacle, Spec,
+    Address, BlockedCondition, ClusterState, Condition, Kitc, MachineState, MoveObstacle, Spec,
 };
 use kit_planner::{Drift, DriftKind};
 use kit_system::{OperatorError, codes};
@@ -64,7 +64,9 @@ impl Operator {
                     let error =
                         not_converged(format!("the managers cannot create {address}: {why}"));
                     return Err(error.with_help(format!(
-                        "{remedy}. The revision is committed; `kitc status` shows when the managers try again"
+                        "{remedy}. The revision is committed; `{}` shows when the managers \
+                         try again",
+                        Kitc::Status
                     )));
                 }
                 seen.left = *left;
@@ -82,7 +84,7 @@ impl Operator {
         if let Some(why) = state.paused.clone() {
             return fail(
                 Condition::Paused { why }.to_string(),
-                "`kitc resume` continues with the committed revision",
+                &format!("`{}` continues with the committed revision", Kitc::Resume),
             );
         }
         for (address, failures) in &state.failures {
@@ -92,7 +94,10 @@ impl Operator {
                     last: failures.last.clone(),
                 };
                 let why = format!("{address}: {on_hold}");
-                return fail(why, &format!("`kitc resume {address}` tries again"));
+                return fail(
+                    why,
+                    &format!("`{}` tries again", Kitc::ResumeMember(address.into())),
+                );
             }
         }
         for (group, stopped) in &state.stopped_updates {
@@ -103,7 +108,11 @@ impl Operator {
                         "the update of {group} stopped because {} failed{colon}{}",
                         stopped.because, stopped.why
                     ),
-                    "`kitc rollback` restores the previous revision; `kitc resume` tries again",
+                    &format!(
+                        "`{}` restores the previous revision; `{}` tries again",
+                        Kitc::Rollback,
+                        Kitc::Resume
+                    ),
                 );
             }
         }
@@ -164,16 +173,16 @@ pub(super) fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> 
         Condition::DataAtRisk { .. }
         | Condition::DataKept { .. }
         | Condition::MoveBlocked { .. }
-            if command.ends_with(reason.code()) =>
+            if matches!(command, Kitc::Explain(_)) =>
         {
             format!("`{command}` shows how; Kit then continues by itself")
         }
         Condition::NeedsOutage => {
-            "to allow it, run `kitc apply` with the same file and --allow-outage".to_owned()
+            format!("to allow it, run `{command}` with the same options")
         }
         reason => format!(
-            "`{command}` continues; `kitc explain {}` has the details",
-            reason.code()
+            "`{command}` continues; `{}` has the details",
+            Kitc::Explain(reason.code().into())
         ),
     }))
 }
@@ -232,7 +241,7 @@ pub(super) fn held_by_pause(
     );
     let mut commands = paused
         .iter()
-        .map(|member| format!("`kitc resume {member}`"));
+        .map(|member| format!("`{}`", Kitc::ResumeMember(member.into())));
     let help = format!(
         "the revision is committed; the update continues after {}",
         commands.join(" and ")

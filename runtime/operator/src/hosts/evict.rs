@@ -1,6 +1,6 @@
 //! Eviction of a stolen host: `kitc apply --evict`.
 
-use kit_model::{Address, Spec};
+use kit_model::{Address, Kitc, Spec};
 use kit_provider::Registry;
 use kit_system::{AnyError, OperatorError, codes};
 
@@ -66,7 +66,10 @@ impl Operator {
         evicted.map_err(|error| {
             cannot_evict(address, &*error.message)
                 .with_source(error)
-                .with_help("the revision is committed; `kitc status` shows the nodes")
+                .with_help(format!(
+                    "the revision is committed; `{}` shows the nodes",
+                    Kitc::Status
+                ))
         })
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, CallError, ClusterClaim, ClusterUid, Condition, ErrorClass, Generation,
-    Inventory, Plan, RevisionId, Spec, Step, Token,
+    Inventory, Kitc, Plan, RevisionId, Spec, Step, Token,
 };
 use kit_provider::Revision;
 use kit_provider::user_data::UserDataError;
@@ -124,7 +124,10 @@ impl Operator {
         let help = if boot_error.is_some() && !driver.boots.unreachable.is_empty() {
             LOGIN_HELP
         } else if self.route() == Route::ProviderOnly {
-            "run the same command again to continue; if the first manager runs, `kitc ssh MEMBER --logs` shows its boot"
+            &format!(
+                "run the same command again to continue; if the first manager runs, `{}` shows its boot",
+                Kitc::Logs("MEMBER".into())
+            )
         } else {
             "run the same command again to continue"
         };

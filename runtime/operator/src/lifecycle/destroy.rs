@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use kit_model::{Address, ClusterUid, Inventory, MachineId, SnapshotId, Spec, VolumeId};
+use kit_model::{Address, ClusterUid, Inventory, Kitc, MachineId, SnapshotId, Spec, VolumeId};
 use kit_system::{OperatorError, codes};
 
 use crate::driver::Driver;
@@ -188,7 +188,10 @@ fn check_volumes(volumes: &BTreeSet<VolumeId>, inventory: &Inventory) -> Result<
                 codes::NOT_NAMED,
                 format!("the cluster has no volume {id}"),
             )
-            .with_help("`kitc status` shows the IDs of its volumes"));
+            .with_help(format!(
+                "`{}` shows the IDs of its volumes",
+                Kitc::StatusOfAll
+            )));
         };
         let address = &volume.ownership.address;
         if inventory
@@ -196,8 +199,12 @@ fn check_volumes(volumes: &BTreeSet<VolumeId>, inventory: &Inventory) -> Result<
             .any(|machine| inventory.is_unreachable(&machine.id))
         {
             let why = format!("cannot delete the volume of {address}: its host does not answer");
-            return Err(OperatorError::new(codes::NOT_ALL_SEEN, why)
-                .with_help("nothing was changed; when the host answers, `kitc status` shows the ID of its volume"));
+            return Err(
+                OperatorError::new(codes::NOT_ALL_SEEN, why).with_help(format!(
+                    "nothing was changed; when the host answers, `{}` shows the ID of its volume",
+                    Kitc::StatusOfAll
+                )),
+            );
         }
     }
     Ok(())

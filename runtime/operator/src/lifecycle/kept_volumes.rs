@@ -1,7 +1,7 @@
 //! Detection of a destroyed cluster whose volumes were kept, as opposed to an outage.
 
 use itertools::Itertools as _;
-use kit_model::{ClusterState, Inventory, Spec, VolumeId};
+use kit_model::{ClusterState, Inventory, Kitc, Spec, VolumeId};
 use kit_system::{OperatorError, codes};
 
 use crate::Operator;
@@ -76,10 +76,10 @@ impl Operator {
             self.cluster(),
             volumes.iter().join(", ")
         );
-        Some(
-            OperatorError::new(codes::DESTROYED, why)
-                .with_help("start it again on these volumes with `kitc apply FILE`"),
-        )
+        Some(OperatorError::new(codes::DESTROYED, why).with_help(format!(
+            "start it again on these volumes with `{}`",
+            Kitc::Apply
+        )))
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kit_model::{Address, Approval, ClusterState, Spec, Versioned};
+use kit_model::{Address, Approval, ClusterState, Kitc, Spec, Versioned};
 use kit_planner::Resume;
 use kit_system::{OperatorError, codes};
 
@@ -78,9 +78,12 @@ impl Operator {
                     .or(driver.first_condition(&plan))
                     .unwrap_or_else(|| format!("the new machine of {member}"));
             }
-            let help = "run the same command again; if no manager runs, run `kitc recover`";
+            let help = format!(
+                "run the same command again; if no manager runs, run `{}`",
+                Kitc::Recover
+            );
             driver
-                .wait_for(&waits_for, "the only manager was not replaced", help)
+                .wait_for(&waits_for, "the only manager was not replaced", &help)
                 .await?;
         }
     }

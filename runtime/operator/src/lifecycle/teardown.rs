@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use kit_model::{Address, ClusterState, Inventory, LeaseState, Machine, Spec, VolumeId};
+use kit_model::{Address, ClusterState, Inventory, Kitc, LeaseState, Machine, Spec, VolumeId};
 use kit_planner::TeardownPlan;
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep};
@@ -196,8 +196,9 @@ impl Driver<'_> {
                 if error.is_permanent || volume.holder().is_none() || !poller.wait().await {
                     let what = format!("the deletion of volume {} is not confirmed", volume.id);
                     return Err(
-                        OperatorError::caused_by(codes::PROVIDER_SILENT, what, error)
-                            .with_help("`kitc status` shows which volumes still exist"),
+                        OperatorError::caused_by(codes::PROVIDER_SILENT, what, error).with_help(
+                            format!("`{}` shows which volumes still exist", Kitc::StatusOfAll),
+                        ),
                     );
                 }
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use itertools::Itertools as _;
-use kit_model::{Address, Approval, ClusterState, Consent, DataLoss};
+use kit_model::{Address, Approval, ClusterState, Consent, DataLoss, Kitc};
 use kit_planner::{DataEffect, DataFate, Forecast, ManualDrain, Specs, choose_slots, forecast};
 use kit_system::{OperatorError, codes};
 use serde::Serialize;
@@ -67,14 +67,20 @@ impl Review {
         if !lacking.is_empty() {
             return refuse(
                 format!("{lacking} would lose data"),
-                "`kitc explain KIT7096` shows how to keep it, or to mark it as disposable. To give it up, name each one after --allow-data-loss",
+                &format!(
+                    "`{}` shows how to keep it, or to mark it as disposable. To give it up, name each one after --allow-data-loss",
+                    Kitc::Explain("KIT7096".into())
+                ),
             );
         }
         let outage = self.forecast.outages().next();
         if let Some(service) = outage.filter(|_| self.needs_consent.outage && !given.outage) {
             return refuse(
                 format!("service {} {}", service.name, service.effect),
-                "change the service (`kitc explain KIT7093` shows how), or add --allow-outage",
+                &format!(
+                    "change the service (`{}` shows how), or add --allow-outage",
+                    Kitc::Explain("KIT7093".into())
+                ),
             );
         }
         let mut losses = self.shown.clone();

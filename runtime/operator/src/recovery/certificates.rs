@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kit_graph::format_duration;
-use kit_model::{Address, Inventory, ManagerState};
+use kit_model::{Address, Inventory, Kitc, ManagerState};
 use kit_planner::ForceNewCluster;
 use kit_system::{OperatorError, codes};
 use tokio::time::Instant;
@@ -100,10 +100,13 @@ fn expired(newest: &[Address], states: &BTreeMap<Address, ManagerState>) -> Oper
     });
     let why = "the managers cannot elect a leader, because their certificates expired while they were off";
     let named = newest.first().map(ToString::to_string).unwrap_or_default();
-    OperatorError::new(codes::EXPIRED, why).with_causes(lines.collect()).with_help(format!(
-        "`kitc recover --force-new-cluster {named}` starts the Swarm again from the newest state, with its services and secrets; the \
-         other managers rejoin as new nodes and keep their volumes"
-    ))
+    OperatorError::new(codes::EXPIRED, why)
+        .with_causes(lines.collect())
+        .with_help(format!(
+            "`{}` starts the Swarm again from the newest state, with its services and secrets; the \
+         other managers rejoin as new nodes and keep their volumes",
+            Kitc::ForceNewCluster(named.as_str().into())
+        ))
 }
 
 fn wrong_clocks(

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use kit_model::{Action, Inventory, Leadership, short_duration};
+use kit_model::{Action, Inventory, Kitc, Leadership, short_duration};
 use kit_system::{OperatorError, codes};
 use tokio::time::Instant;
 
 use super::certificates::ElectionAbility;
-use super::{FROM_BACKUP, RecoveryRun};
+use super::{RecoveryRun, backup_advice};
 use crate::driver::Driver;
 use crate::hosts::describe_host_problem;
 use crate::{Recovered, Result, Route, is_simulated};
@@ -115,9 +115,13 @@ impl RecoveryRun<'_> {
     }
 
     async fn wait_for(&mut self, what: &str) -> Result<()> {
-        let help =
-            "`kitc status` shows the state of each manager; run the same command again to continue";
-        self.driver.wait_for(what, "no manager answers", help).await
+        let help = format!(
+            "`{}` shows the state of each manager; run the same command again to continue",
+            Kitc::Status
+        );
+        self.driver
+            .wait_for(what, "no manager answers", &help)
+            .await
     }
 
     /// True if a machine that this recovery has created does not run `kitc` yet.
@@ -145,8 +149,10 @@ impl RecoveryRun<'_> {
                 "a simulated Swarm cannot start again without a majority"
             }
             [member] => &format!(
-                "`kitc recover --force-new-cluster {member}` starts the Swarm again from the state of that manager; its last changes \
-                 may be missing. Then `kitc replace MEMBER --new-volume` gives each of the others an empty volume"
+                "`{}` starts the Swarm again from the state of that manager; its last changes \
+                 may be missing. Then `{}` gives each of the others an empty volume",
+                Kitc::ForceNewCluster(member.into()),
+                Kitc::NewVolume("MEMBER".into())
             ),
             _ => {
                 "stop Docker on all but one manager, and run `docker swarm init --force-new-cluster` on that one"
@@ -188,20 +194,23 @@ impl RecoveryRun<'_> {
             .map_or("MEMBER", |member| member.as_str());
         let mut help = match operator.route() {
             Route::Simulated if failing.is_empty() => {
-                "`kitc simulate status` shows the faults of the simulated machines".to_owned()
+                format!(
+                    "`{}` shows the faults of the simulated machines",
+                    Kitc::SimulatedStatus
+                )
             }
             Route::Simulated => format!(
-                "`kitc simulate start-docker {}` starts their Docker",
-                failing.iter().join(" ")
+                "`{}` starts their Docker",
+                Kitc::StartSimulatedDocker(failing.iter().collect())
             ),
-            _ => format!("`kitc ssh {first} --logs` shows the log of its Docker"),
+            _ => format!("`{}` shows the log of its Docker", Kitc::Logs(first.into())),
         };
         help += ". The managers elect a leader by themselves once Docker works on most of them";
         if self.chosen.is_some() {
             help += ". --force-new-cluster was not used: it is for expired certificates and for lost hosts";
         }
         if operator.route() != Route::Simulated {
-            help += &format!("; {FROM_BACKUP}");
+            help += &format!("; {}", backup_advice());
         }
         let why = format!(
             "enough managers are running, but they elected no leader within {}",

@@ -1,6 +1,6 @@
 //! Recovery of managers on hosts, which Kit can restart but not replace.
 
-use kit_model::{Action, Address, HostProblem, Inventory, Step};
+use kit_model::{Action, Address, HostProblem, Inventory, Kitc, Step};
 use kit_system::{OperatorError, codes};
 
 use super::{Managers, RecoveryRun};
@@ -65,8 +65,9 @@ impl RecoveryRun<'_> {
             let mut help = "turn the other hosts on; the Swarm then recovers by itself".to_owned();
             if let Some((_, member)) = newest {
                 help += &format!(
-                    ". If they are lost, `kitc recover --force-new-cluster {member}` starts the Swarm again from the newest state that \
-                     is left; its last changes may be missing"
+                    ". If they are lost, `{}` starts the Swarm again from the newest state that \
+                     is left; its last changes may be missing",
+                    Kitc::ForceNewCluster(member.into())
                 );
             }
             return Err(OperatorError::new(codes::MANAGERS_LOST, why)
@@ -76,8 +77,12 @@ impl RecoveryRun<'_> {
         let Some(hosts) = operator.direct_hosts() else {
             let why =
                 "only an operator with a login to each host can leave managers out of a recovery";
-            return Err(OperatorError::new(codes::MANAGERS_LOST, why)
-                .with_help("run `kitc recover FILE` on your own computer"));
+            return Err(
+                OperatorError::new(codes::MANAGERS_LOST, why).with_help(format!(
+                    "run `{}` on your own computer",
+                    Kitc::RecoverWithFile
+                )),
+            );
         };
         let mut others = spec.managers().to_vec();
         others.retain(|other| other != member);

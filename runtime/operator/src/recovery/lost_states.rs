@@ -4,14 +4,12 @@
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use itertools::Itertools as _;
-use kit_model::{Address, Inventory, Leadership};
+use kit_model::{Address, Inventory, Kitc, Leadership};
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, timeout_at};
 
 use super::managers::{LEADER_TIMEOUT, Managers};
 use crate::{ConditionReport, Route};
-
-const RESTORE: &str = "kitc restore BACKUP --identity KEY";
 
 /// Answer of one manager about its Raft log.
 #[derive(Clone, Copy, PartialEq)]
@@ -76,16 +74,19 @@ impl LostStates {
             message += &format!("; that of {} is unknown", self.unknown.iter().join(", "));
         }
         if self.survivors.is_empty() {
-            message += ". If that is lost too, `kitc restore` restores a backup";
+            message += &format!(
+                ". If that is lost too, `{}` restores a backup",
+                Kitc::RestoreCluster
+            );
         }
         message
     }
 
-    fn command(&self) -> String {
+    fn command(&self) -> Kitc {
         match self.only_survivor() {
-            Some(member) => format!("kitc recover --force-new-cluster {member}"),
-            None if self.is_all_lost() => RESTORE.to_owned(),
-            None => "kitc recover".to_owned(),
+            Some(member) => Kitc::ForceNewCluster(member.into()),
+            None if self.is_all_lost() => Kitc::RestoreArchive,
+            None => Kitc::Recover,
         }
     }
 
@@ -183,7 +184,7 @@ mod tests {
         for logs in [&[Lost][..], &[Lost, Lost, Lost]] {
             let (message, command) = condition(logs).unwrap();
             assert!(message.starts_with("no manager has a Swarm state"));
-            assert_eq!(command, RESTORE);
+            assert_eq!(command, "kitc restore BACKUP --identity KEY");
         }
     }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use kit_model::Availability::{Active, Drain};
 use kit_model::{
-    Action, Address, Availability, ClusterState, Consent, Node, NodeState, Phase, ServiceHarm,
-    ServiceShortage,
+    Action, Address, Availability, ClusterState, Consent, Kitc, Node, NodeState, Phase,
+    ServiceHarm, ServiceShortage,
 };
 use kit_planner::{ChangeRefused, ManualDrain, ServiceHealth};
 use kit_system::{OperatorError, ResultExt as _, codes};
@@ -82,7 +82,9 @@ impl Operator {
             if !poller.wait().await {
                 let why = format!("{address} after {} s: {why}", time_limit.as_secs());
                 return Err(not_converged(why).with_help(format!(
-                    "the order stays; `kitc status` shows its progress, and `kitc drain {address} --undo` cancels it"
+                    "the order stays; `{}` shows its progress, and `{}` cancels it",
+                    Kitc::Status,
+                    Kitc::UndoDrain(address.into())
                 )));
             }
         }
@@ -163,9 +165,10 @@ impl Operator {
             })
         })?;
         if state.is_held(address) {
-            return Err(cannot(
-                "it has lost a disk with data, and stays drained; see `kitc explain KIT7110`",
-            ));
+            return Err(cannot(&format!(
+                "it has lost a disk with data, and stays drained; see `{}`",
+                Kitc::Explain("KIT7110".into())
+            )));
         }
         let (own, others): (Vec<&Node>, _) = nodes
             .iter()
@@ -225,7 +228,9 @@ fn drain_progress(
         {
             let why = format!("all drains have stopped at {at}: {shortage}");
             return Err(not_converged(why).with_help(format!(
-                "`kitc resume {at}` tries again; `kitc drain {address} --undo` cancels the order"
+                "`{}` tries again; `{}` cancels the order",
+                Kitc::ResumeMember(at.into()),
+                Kitc::UndoDrain(address.into())
             )));
         }
         let mut conditions = view.leader_conditions().iter();
@@ -239,7 +244,9 @@ fn drain_progress(
     let node = nodes.max_by_key(|node| node.state == NodeState::Ready);
     let Some(node) = node.filter(|node| node.availability == Drain) else {
         let why = format!("{address} is not drained: another change has ended the order");
-        return Err(not_converged(why).with_help("`kitc history --commands` shows which"));
+        return Err(
+            not_converged(why).with_help(format!("`{}` shows which", Kitc::HistoryOfCommands))
+        );
     };
     let Some(mut harmed) = health_of_services(swarm).filter(|_| !has_unknown_tasks(swarm)) else {
         return waiting("it gets no new tasks, but the tasks of services are not known");

@@ -1,7 +1,7 @@
 //! Members that take no task, because they have lost a disk with data.
 
 use itertools::Itertools as _;
-use kit_model::{Address, Condition, ServiceMode};
+use kit_model::{Address, Condition, Kitc, ServiceMode};
 use kit_system::{OperatorError, codes};
 
 use crate::{Changed, ClusterView, ConditionReport, Operator, Result};
@@ -37,7 +37,7 @@ if !moved.is_empty() {
             }
             if self.last_spec().is_some_and(|spec| spec.repository().is_some()) {
                 let member = volume.owner().unwrap_or_else(|| volume.clone());
-                report.command = Some(format!("kitc restore {member}"));
+                report.command = Some(Kitc::Restore(member.as_str().into()).to_string());
             }
             Some(report)
         })
@@ -69,8 +69,12 @@ impl Operator {
         if let Some(other) = services.iter().find(|name| !before.contains(name)) {
             let why =
                 format!("{member} does not wait for the data of {other}; nothing was changed");
-            return Err(OperatorError::new(codes::CHANGE_REFUSED, why)
-                .with_help("`kitc status` names the members that wait, and their services"));
+            return Err(
+                OperatorError::new(codes::CHANGE_REFUSED, why).with_help(format!(
+                    "`{}` names the members that wait, and their services",
+                    Kitc::Status
+                )),
+            );
         }
         let mut nodes = began_with
             .unwrap_or(&view)

@@ -1,6 +1,6 @@
 //! The task in which `kitc exec` runs a command.
 
-use kit_model::{Address, NodeState};
+use kit_model::{Address, Kitc, NodeState};
 use kit_system::{OperatorError, codes};
 
 use crate::{ClusterView, Operator, Result};
@@ -18,8 +18,12 @@ impl Operator {
         let swarm = view.require_swarm()?;
         if !view.require_services()?.iter().any(|it| it.name == service) {
             let why = format!("cluster {} has no service {service}", self.cluster());
-            return Err(OperatorError::new(codes::NO_SUCH_MEMBER, why)
-                .with_help("`kitc docker service ls` lists the services"));
+            return Err(
+                OperatorError::new(codes::NO_SUCH_MEMBER, why).with_help(format!(
+                    "`{}` lists the services",
+                    Kitc::docker(["service", "ls"])
+                )),
+            );
         }
         let member = which
             .zip(view.committed())
@@ -43,7 +47,8 @@ impl Operator {
                 format!("{name} has no running task on a machine of the cluster"),
             )
             .with_help(format!(
-                "`kitc docker service ps --no-trunc {service}` shows its tasks"
+                "`{}` shows its tasks",
+                Kitc::ServiceTasks(service.into())
             ))
         })
     }

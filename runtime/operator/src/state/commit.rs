@@ -1,6 +1,6 @@
 //! Commit of a new revision, and the errors of changes that the planner refuses.
 
-use kit_model::{ClusterState, Commit, Consent, Difference, RevisionId};
+use kit_model::{ClusterState, Commit, Consent, Difference, Kitc, RevisionId};
 use kit_planner::ChangeRefused;
 use kit_provider::Revision;
 use kit_system::{OperatorError, codes};
@@ -81,13 +81,14 @@ pub(crate) fn refused(refusal: ChangeRefused) -> OperatorError {
         _ => codes::CHANGE_REFUSED,
     };
     let help = match &refusal {
-        ChangeRefused::BaseMoved { .. } => {
-            "see the changes with `kitc history`, then plan and commit again"
-        }
-        ChangeRefused::NoSuchAddress { .. } => "`kitc status` lists the addresses",
+        ChangeRefused::BaseMoved { .. } => &format!(
+            "see the changes with `{}`, then plan and commit again",
+            Kitc::History
+        ),
+        ChangeRefused::NoSuchAddress { .. } => &format!("`{}` lists the addresses", Kitc::Status),
 
         ChangeRefused::NoSuchRevision { .. } | ChangeRefused::AmbiguousRevision { .. } => {
-            "`kitc history` lists the revisions"
+            &format!("`{}` lists the revisions", Kitc::History)
         }
         ChangeRefused::Pairing { .. } | ChangeRefused::IpCrossed { .. } => {
             "write the committed value again. A member with another ID starts with an empty volume; to give it this IP \

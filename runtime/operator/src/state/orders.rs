@@ -1,6 +1,6 @@
 //! Orders of operators: changes of nodes without a new revision.
 
-use kit_model::{Address, ClusterState, Consent, Maintenance, Spec, VolumeSource};
+use kit_model::{Address, ClusterState, Consent, Kitc, Maintenance, Spec, VolumeSource};
 use kit_system::{OperatorError, codes};
 
 use super::commit::refused;
@@ -55,9 +55,12 @@ impl Operator {
         if matches!(order, Order::Reboot(..)) && !self.has_hosts() {
             let why =
                 "only hosts of std/ssh are rebooted: Kit replaces the machines of this provider";
-            return Err(OperatorError::new(codes::CHANGE_REFUSED, why).with_help(
-                "`kitc replace ADDRESS` creates a new machine; a new image in the file updates all",
-            ));
+            return Err(
+                OperatorError::new(codes::CHANGE_REFUSED, why).with_help(format!(
+                    "`{}` creates a new machine; a new image in the file updates all",
+                    Kitc::Replace("ADDRESS".into())
+                )),
+            );
         }
         let spec = self.spec_to_change(None).await?;
         let view = self.view_with_contents(Some(&spec)).await?;

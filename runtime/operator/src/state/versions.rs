@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kit_controller::STATUS;
-use kit_model::{Address, ClusterState, LAYOUT_FORMAT, STATE_FORMAT, Spec};
+use kit_model::{Address, ClusterState, Kitc, LAYOUT_FORMAT, STATE_FORMAT, Spec};
 use kit_planner::RESTORE_PAUSE;
 use kit_system::{OperatorError, codes};
 use serde::Deserialize;
@@ -56,10 +56,16 @@ impl Operator {
         );
         let help = match self.route() {
             Route::Simulated => {
-                "stop `kitc apply --watch`, and start it again with this version of kitc"
+                format!(
+                    "stop `{}`, and start it again with this version of kitc",
+                    Kitc::ApplyAndWatch
+                )
             }
             _ => {
-                "run `kitc upgrade`, with the same --via if you gave one, and then this command again"
+                format!(
+                    "run `{}`, with the same --via if you gave one, and then this command again",
+                    Kitc::Upgrade
+                )
             }
         };
         Err(OperatorError::new(codes::CHANGE_REFUSED, why).with_help(help))

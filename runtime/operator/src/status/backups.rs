@@ -5,7 +5,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use kit_controller::PublishedMonitor;
 use kit_model::{
-    Address, BackupFacts, BackupSummary, SwarmService, SwarmView, Timestamp, short_duration,
+    Address, BackupFacts, BackupSummary, Kitc, SwarmService, SwarmView, Timestamp, short_duration,
     short_size,
 };
 use kit_system::codes::{DATA_NOT_RESTORED, NO_GOOD_BACKUP};
@@ -73,7 +73,8 @@ impl BackupReport {
             Some(format!("the last attempt gave no good backup: {why}"))
         } else if let Some(why) = own().find_map(|it| it.proof_failure.as_ref()) {
             Some(format!(
-                "its backup has failed `kitc backup --check`: {why}"
+                "its backup has failed `{}`: {why}",
+                Kitc::CheckBackups
             ))
         } else {
             age.filter(|age| age.saturating_sub(GRACE) / 2 > every)
@@ -149,7 +150,8 @@ impl Report {
             .collect_vec();
         if let more @ 1.. = self.backups.len() - lines.len() {
             lines.push(format!(
-                "Newer backups, which `kitc status --all` lists: {more}"
+                "Newer backups, which `{}` lists: {more}",
+                Kitc::StatusOfAll
             ));
         }
         lines
@@ -200,7 +202,9 @@ impl Report {
                         .is_some_and(|it| it.facts.is_some())
                 {
                     backup.problem = Some(format!(
-                        "the data has no backup, because its machine has an older kitc: a host needs `kitc upgrade`, and another worker `kitc replace {member}`"
+                        "the data has no backup, because its machine has an older kitc: a host needs `{}`, and another worker `{}`",
+                        Kitc::Upgrade,
+                        Kitc::Replace(member.as_str().into())
                     ));
                 }
                 self.add_backup(backup, facts);
@@ -225,7 +229,7 @@ impl Report {
                 Some(_) => format!("on {}, {problem}", backup.member),
                 None => format!("for the Swarm, {problem}"),
             };
-            let command = format!("kitc explain {NO_GOOD_BACKUP}");
+            let command = Kitc::Explain(NO_GOOD_BACKUP.into());
             // One for each service, however many nodes it has.
             if !self
                 .conditions
@@ -246,13 +250,13 @@ impl Report {
         match service.stopped_nodes().max_by_key(|(_, is_locked)| *is_locked) {
             Some((node, true)) => {
                 let member = swarm.node(node).and_then(|node| node.address.as_ref());
-                let on = member.iter().map(|it| format!(" --on {it}")).join("");
+                let command = match member { Some(member) => Kitc::RestoreOn(name.into(), member.into()), None => Kitc::Restore(name.into()), };
                 let message =
                     "a restore of its data is not finished, so it stays stopped; repeat that restore with the same options".to_owned();
                 let condition = ConditionReport::urgent(
                     DATA_NOT_RESTORED,
                     message,
-                    Some(format!("kitc restore {name}{on}")),
+                    Some(command),
                 );
                 self.conditions.push(ConditionReport {
                     address: Some(service.address()),

@@ -6,8 +6,8 @@ use std::fmt::Display;
 
 use itertools::{Itertools as _, chain};
 use kit_model::{
-    Address, BlockedCondition, Claim, Condition, Finding, HostProblem, Inventory, MachineId, Node,
-    Spec, Wording,
+    Address, BlockedCondition, Claim, Condition, Finding, HostProblem, Inventory, Kitc, MachineId,
+    Node, Spec, Wording,
 };
 use kit_planner::Outlook;
 use serde::Serialize;
@@ -65,21 +65,21 @@ impl ConditionReport {
             code: reason.code(),
             message: reason.finding_in(wording),
             action_required: reason.needs_action(),
-            command: reason.command(address),
+            command: reason.command(address).as_ref().map(Kitc::to_string),
             cause: cause_of(reason),
             reason: Some(reason.clone()),
         }
     }
 
     /// Returns a problem of the whole cluster that the operator has found, and that needs a person.
-    pub(crate) fn urgent(code: &'static str, message: String, command: Option<String>) -> Self {
+    pub(crate) fn urgent(code: &'static str, message: String, command: Option<Kitc>) -> Self {
         Self {
             address: None,
             code,
             cause: message.as_str().into(),
             message: message.into(),
             action_required: true,
-            command,
+            command: command.as_ref().map(Kitc::to_string),
             reason: None,
         }
     }

@@ -3,7 +3,9 @@
 use futures_util::future::join_all;
 use itertools::Itertools as _;
 use kit_controller::PublishedMonitor;
-use kit_model::{Address, DISK_WARNING_PERCENT, DiskFacts, Finding, MachineFacts, Role, Timestamp};
+use kit_model::{
+    Address, DISK_WARNING_PERCENT, DiskFacts, Finding, Kitc, MachineFacts, Role, Timestamp,
+};
 use kit_system::machine::{MONITOR, MONITOR_FILE};
 
 use super::conditions::{MAX_NAMES, list};
@@ -117,9 +119,10 @@ impl Report {
         let MemberReport { address, facts, .. } = self.members.iter().find(is_affected)?;
         Some(format!(
             "{}: the file system has not grown with its volume ({} unused on {address}). \
-             `kitc ssh {address} -- sudo kitc boot` grows it, or prints the reason",
+             `{}` grows it, or prints the reason",
             self.names_of(is_affected)?,
-            size(facts.as_ref()?.unused_volume_bytes)
+            size(facts.as_ref()?.unused_volume_bytes),
+            Kitc::ssh(address, ["sudo", "kitc", "boot"])
         ))
     }
 }
@@ -161,7 +164,7 @@ impl MemberReport {
                 disk.path,
                 usage(disk)
             ),
-            advice: format!("`kitc explain {DISK_FULL}` shows remedies"),
+            advice: format!("`{}` shows remedies", Kitc::Explain(DISK_FULL.into())),
         })
     }
 }
@@ -179,7 +182,7 @@ pub fn disk_full(address: &Address, disk: &DiskFacts) -> ConditionReport {
         ..ConditionReport::urgent(
             DISK_FULL,
             message,
-            Some(format!("kitc ssh {address} -- sudo docker system df")),
+            Some(Kitc::ssh(address, ["sudo", "docker", "system", "df"])),
         )
     }
 }

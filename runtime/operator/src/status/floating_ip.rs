@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kit_model::{Address, FloatingIpFacts, Spec};
+use kit_model::{Address, FloatingIpFacts, Kitc, Spec};
 use serde::Serialize;
 
 use super::conditions::{MAX_NAMES, list};
@@ -57,7 +57,7 @@ impl Report {
                 let address = &member.address;
                 member.conditions.extend(facts.fault.map(|fault| {
                     let text = format!("it cannot take the floating IP {ip}: {fault}");
-                    let command = format!("kitc ssh {address} --logs");
+                    let command = Kitc::Logs(address.into());
                     ConditionReport {
                         address: Some(address.clone()),
                         ..ConditionReport::urgent(FLOATING_IP, text, Some(command))
@@ -67,7 +67,7 @@ impl Report {
             }
             self.conditions
                 .extend(problem_of(ip, &nodes, expected).map(|text| {
-                    let command = format!("kitc explain {FLOATING_IP}");
+                    let command = Kitc::Explain(FLOATING_IP.into());
                     ConditionReport::urgent(FLOATING_IP, text, Some(command))
                 }));
             let holders = nodes.into_iter().filter(|(_, facts)| facts.holds);

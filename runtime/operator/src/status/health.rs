@@ -1,7 +1,7 @@
 //! Health of a cluster and its members, in the words of `kitc status`, the web page and the
 //! metrics.
 
-use kit_model::{Condition, OperationKind, ServiceShortage, short_duration};
+use kit_model::{Condition, Kitc, OperationKind, ServiceShortage, short_duration};
 use kit_planner::Next;
 use serde::Serialize;
 use strum::IntoStaticStr;
@@ -289,21 +289,25 @@ impl Report {
             Health::Destroyed => {
                 return vec![note(
                     "to start the cluster again on its volumes, apply its file with the same options as before",
-                    "kitc apply FILE",
+                    Kitc::Apply,
                 )];
             }
             Health::Destroying | Health::NotCreated => return causes,
             Health::Creating => {
                 causes.push(note(
-                    "the Swarm has not formed yet. If `kitc apply` has failed or was interrupted, run it again with the same options",
-                    "kitc apply FILE",
+                    &format!(
+                        "the Swarm has not formed yet. If `{}` has failed or was interrupted, \
+                         run it again with the same options",
+                        Kitc::Apply.name()
+                    ),
+                    Kitc::Apply,
                 ));
             }
             Health::Unknown if !self.swarm_visible => {
                 causes.push(note(
                     "only a manager knows the state of the nodes, and none answers now. After the loss of a manager, the others elect a \
                      leader within half a minute: try again then. If the SSH connection times out, check that the firewall admits this computer's address",
-                    "kitc status",
+                    Kitc::Status,
                 ));
             }
             _ if self.needs_recovery => {}
@@ -313,8 +317,8 @@ impl Report {
             let text = "changes and repairs are on hold until the pause ends";
             // A worse state takes the headline.
             causes.push(match self.health {
-                Health::Paused => note(text, "kitc resume"),
-                _ => note(&format!("paused: {why}; {text}"), "kitc resume"),
+                Health::Paused => note(text, Kitc::Resume),
+                _ => note(&format!("paused: {why}; {text}"), Kitc::Resume),
             });
         }
         causes.extend(grouped(
@@ -328,24 +332,23 @@ impl Report {
                 Some(_) => remark(format!("{address}: is being created")),
                 None if self.is_deleted(resource) => {
                     let why = "the provider no longer has it. Only an operator can create it again";
-                    urgent(note(&format!("{address}: {why}"), "kitc apply FILE"))
+                    urgent(note(&format!("{address}: {why}"), Kitc::Apply))
                 }
                 None => remark(format!("{address}: is not created yet")),
             });
         }
         let mut lacking = self.lacking_services().iter();
         for shortage in lacking.by_ref().take(MAX_ROWS_PER_GROUP) {
-            // Docker allows no character in the name that a shell would interpret.
-            let command = format!("kitc docker service ps --no-trunc {}", shortage.service);
+            let command = Kitc::ServiceTasks((&shortage.service).into());
             causes.push(match shortage.why {
-                Some(_) => note(&shortage.to_string(), &command),
+                Some(_) => note(&shortage.to_string(), command),
                 None => remark(shortage.to_string()),
             });
         }
         if let more @ 1.. = lacking.len() {
             causes.push(note(
                 &format!("{more} more services lack tasks"),
-                "kitc status --format json",
+                Kitc::StatusAsJson,
             ));
         }
         causes.extend(self.next_step().map(|next| remark(next.to_string())));
@@ -360,7 +363,7 @@ impl Report {
                 &format!(
                     "{text}. The managers are simulated, so their controllers run in this command"
                 ),
-                "kitc apply FILE --watch",
+                Kitc::ApplyAndWatch,
             ),
             true => remark(format!(
                 "{text}. Its machine restarts the service `kit`; the service's log has the reason"
@@ -376,7 +379,7 @@ impl Report {
         let ip = ip.map_or("MANAGER".into(), |ip| ip.to_string());
         Some(note(
             &format!("the reasons are known on {leader}, the Swarm leader"),
-            &format!("kitc status --via ssh://USER@{ip}"),
+            Kitc::StatusVia(format!("ssh://USER@{ip}").as_str().into()),
         ))
     }
 
@@ -414,9 +417,9 @@ fn remark(text: String) -> ConditionGroup {
 }
 
 /// Returns a cause that needs no action, with a command that may help.
-fn note(text: &str, command: &str) -> ConditionGroup {
+fn note(text: &str, command: Kitc) -> ConditionGroup {
     ConditionGroup {
-        commands: vec![command.to_owned()],
+        commands: vec![command.to_string()],
         ..remark(text.to_owned())
     }
 }

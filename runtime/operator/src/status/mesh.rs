@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use itertools::Itertools as _;
-use kit_model::{Address, Finding, MeshFacts, NodeId, SwarmService, TaskState};
+use kit_model::{Address, Finding, Kitc, MeshFacts, NodeId, SwarmService, TaskState};
 
 use super::conditions::{MAX_NAMES, list};
 use crate::{ConditionReport, Report};
@@ -38,7 +38,7 @@ impl Report {
             let members = list(members.iter(), MAX_NAMES).unwrap_or_default();
             let text =
                 format!("its task on {members} runs, but is not in DNS and gets no requests");
-            let command = format!("kitc docker service update --force {service}");
+            let command = Kitc::ForceUpdate(service.into());
             self.conditions.push(ConditionReport {
                 address: Some(SwarmService::address_of(service)),
                 ..ConditionReport::urgent(NOT_IN_DNS, text, Some(command))
@@ -84,7 +84,7 @@ fn mesh_fault(
                 ),
                 advice: "Use a kernel with the module ip_vs".to_owned(),
             },
-            format!("kitc explain {NOT_SERVING}"),
+            Kitc::Explain(NOT_SERVING.into()),
         ),
         (_, Some(ports)) => (
             Finding {
@@ -93,7 +93,7 @@ fn mesh_fault(
                 ),
                 advice: "Docker writes them again when it starts".to_owned(),
             },
-            format!("kitc replace {address}"),
+            Kitc::Replace(address.into()),
         ),
         _ => return None,
     };

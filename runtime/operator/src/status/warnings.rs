@@ -2,8 +2,8 @@
 
 use kit_model::{
     Address, Availability, BUDGET_LABEL, ClusterState, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard,
-    GroupSpec, Monitoring, ORDER_LABEL, SCALE_DOWN_LABEL, START_FIRST, Spec, SwarmView, Workload,
-    overlap,
+    GroupSpec, Kitc, Monitoring, ORDER_LABEL, SCALE_DOWN_LABEL, START_FIRST, Spec, SwarmView,
+    Workload, overlap,
 };
 
 use super::conditions::list;
@@ -80,7 +80,8 @@ pub(super) fn key_warning(spec: &Spec, members: &[MemberReport]) -> Option<Strin
     });
     let addresses = list(outdated.map(|member| &member.address), MAX_ROWS_PER_GROUP)?;
     Some(format!(
-        "{addresses}: the committed `authorized_keys` are not confirmed yet. That takes about a minute; a machine with an older kitc needs `kitc replace`"
+        "{addresses}: the committed `authorized_keys` are not confirmed yet. That takes about a minute; a machine with an older kitc needs `{}`",
+        Kitc::Replace("ADDRESS".into())
     ))
 }
 

@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kit_model::{
-    Address, Condition, CopyProgress, DataMoves, Failures, MoveObstacle, MoveStep, Node, NodeId,
-    ServiceChange, ServiceHarm, Transfer, TransferPhase, TransferReport, TransferState, plain_text,
-    short_duration,
+    Address, Condition, CopyProgress, DataMoves, Failures, Kitc, MoveObstacle, MoveStep, Node,
+    NodeId, ServiceChange, ServiceHarm, Transfer, TransferPhase, TransferReport, TransferState,
+    plain_text, short_duration,
 };
 
 use crate::builder::PlanBuilder;
@@ -45,7 +45,7 @@ enum Failure<'a> {
     Member(&'a Address),
     #[display("{_0}: {_1}")]
     Reported(&'a Address, &'a str),
-    #[display("{_0} does not report; its kitc may need `kitc upgrade`")]
+    #[display("{_0} does not report; its kitc may need `{}`", Kitc::Upgrade)]
     Silent(&'a Address),
     #[display("a deployment has changed the services or their mounts")]
     Deployed,

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use kit_model::{Condition, Generation, HostWork, Machine, MachineRequest, Maintenance, Operation};
+use kit_model::{
+    Condition, Generation, HostWork, Kitc, Machine, MachineRequest, Maintenance, Operation,
+};
 
 use crate::builder::PlanBuilder;
 use crate::facts::Facts;
@@ -110,7 +112,10 @@ pub(super) fn maintenance_failure<'s>(
             "the host does not confirm its maintenance"
         }
         Some(_) => return None,
-        None => "its kitc is too old to patch or reboot the host; run `kitc upgrade`",
+        None => &format!(
+            "its kitc is too old to patch or reboot the host; run `{}`",
+            Kitc::Upgrade
+        ),
     };
     is_undone.then(|| why.to_owned())
 }

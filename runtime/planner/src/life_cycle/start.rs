@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kit_graph::format_duration;
-use kit_model::{BootReport, BootStage, Condition, HostProblem, Machine, RevisionId, Role};
+use kit_model::{BootReport, BootStage, Condition, HostProblem, Kitc, Machine, RevisionId, Role};
 
 use crate::facts::Facts;
 use crate::facts::member::MemberContext;
@@ -69,8 +69,8 @@ pub(super) fn why_not_joined<'s>(
             && member.observed.nodes.is_empty() =>
         {
             format!(
-                "not joined within `start_timeout`; if its volume is from a removed node, run `kitc replace {} --rejoin`",
-                member.address
+                "not joined within `start_timeout`; if its volume is from a removed node, run `{}`",
+                Kitc::Rejoin((&member.address).into())
             )
         }
         None if member.observed.node_of(machine).is_some() => {

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use itertools::{Itertools, chain};
 use kit_model::{
-    Address, Approval, ClusterState, Generation, MachineId, Maintenance, MaintenanceCause,
+    Address, Approval, ClusterState, Generation, Kitc, MachineId, Maintenance, MaintenanceCause,
     MaintenanceOrder, Operation, RevisionId, Scaling, Spec, VolumeSource,
 };
 
@@ -194,13 +194,15 @@ pub fn pause_member(
         spec.is_in_manager_group(address) && operation.is_update()
     };
     let why = match () {
-        () if address.slot().is_some() => {
-            "the machines of a `count` are interchangeable; `kitc pause` pauses the whole cluster"
-        }
+        () if address.slot().is_some() => &format!(
+            "the machines of a `count` are interchangeable; `{}` pauses the whole cluster",
+            Kitc::Pause
+        ),
         // Other members would wait for the operation until the pause ends.
-        () if state.intent(address).is_some() => {
-            "Kit is creating, updating or repairing it; `kitc pause` stops that with all other work"
-        }
+        () if state.intent(address).is_some() => &format!(
+            "Kit is creating, updating or repairing it; `{}` stops that with all other work",
+            Kitc::Pause
+        ),
         () if state
             .data_moves
             .transfer
@@ -218,7 +220,7 @@ pub fn pause_member(
     Err(ChangeRefused::NotPossible {
         address: address.clone(),
         verb: "paused",
-        why,
+        why: why.to_owned(),
     })
 }
 
@@ -238,7 +240,9 @@ pub fn order_drain(
     next.drains.insert(address.clone());
     let why = match () {
         // The order would surprise the operator at the end of the pause.
-        () if state.paused.is_some() => "the cluster is paused; run `kitc resume` first",
+        () if state.paused.is_some() => {
+            &format!("the cluster is paused; run `{}` first", Kitc::Resume)
+        }
         () if state.paused_members.contains_key(address) => {
             "it is paused; resume it, drain it, and then pause it again"
         }
@@ -248,7 +252,7 @@ pub fn order_drain(
     Err(ChangeRefused::NotPossible {
         address: address.clone(),
         verb: "drained",
-        why,
+        why: why.to_owned(),
     })
 }
 
@@ -283,9 +287,10 @@ pub fn order_maintenance(
     };
     next.maintenance.insert(target.clone(), order);
     let why = match spec.managers() {
-        [only] if is_target(only) => {
-            "no other manager could take over. If `kitc status` names no data at risk on it, log in to the host, and reboot it yourself"
-        }
+        [only] if is_target(only) => &format!(
+            "no other manager could take over. If `{}` names no data at risk on it, log in to the host, and reboot it yourself",
+            Kitc::Status
+        ),
         _ if work.patch && !members().any(|member| member.can_patch()) => {
             "--patch needs a `patch` script in its `ssh.Machine`"
         }
@@ -297,7 +302,7 @@ pub fn order_maintenance(
     Err(ChangeRefused::NotPossible {
         address: target.clone(),
         verb: "rebooted",
-        why,
+        why: why.to_owned(),
     })
 }
 
@@ -426,12 +431,14 @@ pub fn order(
         .group_of(address)
         .is_some_and(|group| group.ensemble.is_some() && group.count > 1);
     let why = match source {
-        _ if spec.is_only_manager(address) => {
-            "it is the only manager. Change its machine in the file, and run `kitc apply FILE --allow-outage`"
-        }
-        _ if state.paused_members.contains_key(address) => {
-            "it is paused; `kitc resume` with its address ends that"
-        }
+        _ if spec.is_only_manager(address) => &format!(
+            "it is the only manager. Change its machine in the file, and run `{}`",
+            Kitc::ApplyWithOutage
+        ),
+        _ if state.paused_members.contains_key(address) => &format!(
+            "it is paused; `{}` ends that",
+            Kitc::ResumeMember(address.into())
+        ),
         Some(_) if !has_volume => "it has no volume",
         // Its old copy of the data could outvote newer ones.
         Some(VolumeSource::Snapshot(_)) if has_peers => {
@@ -445,7 +452,7 @@ pub fn order(
     Err(ChangeRefused::NotPossible {
         address: address.clone(),
         verb: "replaced",
-        why,
+        why: why.to_owned(),
     })
 }
 

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use kit_model::{
-    Address, Autoscale, Condition, GroupSpec, Node, Scaling, SkippedSlots, SwarmService, Timestamp,
-    short_duration,
+    Address, Autoscale, Condition, GroupSpec, Kitc, Node, Scaling, SkippedSlots, SwarmService,
+    Timestamp, short_duration,
 };
 
 use crate::builder::{MAX_REPORTED_SLOTS, PlanBuilder};
@@ -365,10 +365,14 @@ fn why_ignored(service: &SwarmService, node: &Node) -> String {
         "it waits for the node with its data".to_owned()
     } else if service.has_stale_task {
         format!(
-            "{node} has room, but Docker ignores tasks that waited while their service changed; run `kitc docker service update --force {name}`"
+            "{node} has room, but Docker ignores tasks that waited while their service changed; run `{}`",
+            Kitc::ForceUpdate(name.into())
         )
     } else {
-        format!("{node} has room; `kitc docker service ps --no-trunc {name}` shows Docker's reason")
+        format!(
+            "{node} has room; `{}` shows Docker's reason",
+            Kitc::ServiceTasks(name.into())
+        )
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use derive_more::Display;
 use kit_model::{
-    Address, BlockedCondition, Condition, Inventory, MachineState, Spec, serde_millis,
+    Address, BlockedCondition, Condition, Inventory, Kitc, MachineState, Spec, serde_millis,
     short_duration,
 };
 use serde::Serialize;
@@ -43,7 +43,8 @@ pub enum Next {
     Waits,
     /// It waits until the managers elect a leader.
     #[display(
-        "Kit waits for the managers to elect a leader. If they do not, `kitc recover` looks for the reason."
+        "Kit waits for the managers to elect a leader. If they do not, `{}` looks for the reason.",
+        Kitc::Recover
     )]
     WaitsForElection,
     /// It has no step, and a condition needs a person.

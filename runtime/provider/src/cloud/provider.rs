@@ -375,7 +375,7 @@ impl Provider for CloudProvider {
         }
     }
 
-    fn remedy(&self, code: &str) -> Option<&'static str> {
+    fn remedy(&self, code: &str) -> Option<String> {
         self.cloud.remedy(code)
     }
 

@@ -5,7 +5,7 @@
 
 use aws_sdk_ec2::types::{self as ec2, ResourceType};
 use kit_graph::{Properties, Value};
-use kit_model::{Address, GroupSpec, Spec};
+use kit_model::{Address, GroupSpec, Kitc, Spec};
 use kit_provider::{ssh_port, ssh_rules};
 
 use crate::connection::Connection;
@@ -176,7 +176,12 @@ impl Connection {
             tokio::join!(Box::pin(vpc), Box::pin(gateway), Box::pin(volume));
         let denied = Vec::from_iter([vpc, gateway, volume].into_iter().flatten()).join(", ");
         (!denied.is_empty()).then(|| {
-            format!("your AWS credentials do not allow {denied}, so `kitc apply` fails with them; `kitc aws iam FILE` prints the policy that it needs")
+            format!(
+                "your AWS credentials do not allow {denied}, so `{}` fails with them; `{}` \
+                 prints the policy that it needs",
+                Kitc::Apply.name(),
+                Kitc::AwsPolicy
+            )
         })
     }
 

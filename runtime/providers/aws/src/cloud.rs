@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use kit_graph::{Instance, Properties, Secrets};
 use kit_model::{
-    Address, Authority, ClusterUid, Console, Difference, MachineId, MachineRequest, OwnershipTags,
-    Permissions, ProviderError, ResourceSpec, SecretStore, Spec, StepLog, Timestamp,
+    Address, Authority, ClusterUid, Console, Difference, Kitc, MachineId, MachineRequest,
+    OwnershipTags, Permissions, ProviderError, ResourceSpec, SecretStore, Spec, StepLog, Timestamp,
     UnmanagedResource, VolumeId,
 };
 use kit_provider::labels::{self, LabelChanges, Labels};
@@ -336,7 +336,12 @@ impl Cloud for Account {
             && let Ok(Some(_)) = connection.completed_policy(spec, &uid).await
         {
             let role = cluster_claim::name(&spec.cluster);
-            warnings.push(format!("IAM role {role} lacks permissions for this revision, and `kitc apply` tries to add them; `kitc aws iam FILE --of managers` prints them"));
+            warnings.push(format!(
+                "IAM role {role} lacks permissions for this revision, and `{}` tries to add \
+                 them; `{}` prints them",
+                Kitc::Apply.name(),
+                Kitc::AwsPolicyOfManagers
+            ));
         }
         warnings
     }
@@ -350,7 +355,7 @@ impl Cloud for Account {
         Some(MAX_USER_DATA_BYTES)
     }
 
-    fn remedy(&self, code: &str) -> Option<&'static str> {
+    fn remedy(&self, code: &str) -> Option<String> {
         errors::remedy(code)
     }
 

@@ -16,7 +16,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use kit_graph::{Graph, Properties};
-use kit_model::{Address, MachineRequest, Spec};
+use kit_model::{Address, Kitc, MachineRequest, Spec};
 use kit_provider::CloudError;
 use kit_provider::user_data::{Program, UserDataError};
 use kit_system::stack::UNKNOWN_UID;
@@ -66,14 +66,19 @@ pub enum TemplateError {
     Resource(Address, CloudError),
     #[error("address {0} is too long for an EC2 tag")]
     AddressTooLong(Address),
-    #[error("a template cannot have a resource of type {0}: create the cluster with `kitc apply`")]
+    #[error(
+        "a template cannot have a resource of type {0}: create the cluster with `{apply}`",
+        apply = Kitc::Apply
+    )]
     UnsupportedKind(String),
     #[error(
-        "the cluster needs the secret {0}, and a template cannot keep it secret: create the stack without it, and add it with `kitc apply`"
+        "the cluster needs the secret {0}, and a template cannot keep it secret: create the stack without it, and add it with `{apply}`",
+        apply = Kitc::Apply
     )]
     Secret(String),
     #[error(
-        "a template cannot have the managers' `setup`: {0}. Create the cluster with `kitc apply`"
+        "a template cannot have the managers' `setup`: {0}. Create the cluster with `{apply}`",
+        apply = Kitc::Apply
     )]
     Setup(kit_graph::ScriptError),
     #[error(
@@ -95,7 +100,8 @@ pub enum TemplateError {
     #[error("cannot read {0} from EC2: {1}")]
     Ec2(&'static str, CloudError),
     #[error(
-        "the first manager does not fit into a template: {0}. Create the cluster with `kitc apply`"
+        "the first manager does not fit into a template: {0}. Create the cluster with `{apply}`",
+        apply = Kitc::Apply
     )]
     UserData(#[from] UserDataError),
 }
@@ -145,8 +151,9 @@ impl Stack<'_> {
         Ok(json!({
             "AWSTemplateFormatVersion": "2010-09-09",
             "Description": format!(
-                "Docker Swarm cluster {cluster}, by Kit. Change it with `kitc apply`. Deleting this stack terminates all its machines, and keeps their volumes."
-            ),
+                "Docker Swarm cluster {cluster}, by Kit. Change it with `{}`. Deleting this \
+                 stack terminates all its machines, and keeps their volumes.",
+                Kitc::Apply),
             // The template is for one region, so it may name zones and ARNs.
             "Metadata": { "cfn-lint": { "config": { "regions": [region], "ignore_checks": ["W3010"] } } },
             "Parameters": template.parameters,

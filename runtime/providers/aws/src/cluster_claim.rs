@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use aws_sdk_iam::types::{Role, Tag};
-use kit_model::{ClusterUid, ContentHash, Difference, Permissions, ProviderError, Setting, Spec};
+use kit_model::{
+    ClusterUid, ContentHash, Difference, Kitc, Permissions, ProviderError, Setting, Spec,
+};
 use tokio::time::{Instant, sleep};
 
 use crate::cloud::Account;
@@ -55,8 +57,10 @@ fn needs_administrator(failure: Failure, what: &str) -> ProviderError {
     if error.code != "AccessDenied" {
         return error;
     }
-    let help =
-        format!("an administrator can {what} the managers' role with `kitc aws iam FILE --apply`");
+    let help = format!(
+        "an administrator can {what} the managers' role with `{}`",
+        Kitc::AwsUpdateRole
+    );
     ProviderError {
         message: format!("{}; {help}", error.message),
         ..error

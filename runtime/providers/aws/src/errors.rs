@@ -3,7 +3,7 @@
 //! the result of the call is unknown.
 
 use aws_sdk_ec2::error::{ProvideErrorMetadata, SdkError};
-use kit_model::{ErrorClass, ProviderError};
+use kit_model::{ErrorClass, Kitc, ProviderError};
 use kit_provider::CloudError;
 
 /// Meaning of an error code for the call that got it.
@@ -202,8 +202,8 @@ pub fn meaning_of(code: &str, status: u16, message: &str) -> ErrorMeaning {
 }
 
 /// Returns what a person must do about an error with this code.
-pub(crate) fn remedy(code: &str) -> Option<&'static str> {
-    Some(match code {
+pub(crate) fn remedy(code: &str) -> Option<String> {
+    let remedy = match code {
         "RequestLimitExceeded" => return None,
         "VcpuLimitExceeded" | "InstanceLimitExceeded" => {
             "use fewer or smaller machines, or raise the account's vCPU quota in the Service Quotas console (L-1216C47A for most instance types)"
@@ -224,9 +224,11 @@ pub(crate) fn remedy(code: &str) -> Option<&'static str> {
             "choose another `image`: the snapshot of this one no longer exists"
         }
         "InsufficientFreeAddressesInSubnet" => "use fewer machines, or add a subnet to the network",
-        "UnauthorizedOperation" | "AccessDenied" => {
-            "`kitc aws iam FILE` prints the policy that operators need, and `kitc aws iam FILE --apply` updates the managers' role"
-        }
+        "UnauthorizedOperation" | "AccessDenied" => &format!(
+            "`{}` prints the policy that operators need, and `{}` updates the managers' role",
+            Kitc::AwsPolicy,
+            Kitc::AwsUpdateRole
+        ),
         "AuthFailure" | "ExpiredToken" | "InvalidClientTokenId" | "SignatureDoesNotMatch" => {
             "renew your AWS credentials, such as with `aws sso login` or `aws login`"
         }
@@ -237,7 +239,8 @@ pub(crate) fn remedy(code: &str) -> Option<&'static str> {
             "the account needs a confirmation by AWS: see its e-mail, or contact AWS Support"
         }
         _ => return None,
-    })
+    };
+    Some(remedy.to_owned())
 }
 
 /// Reason why a call failed.

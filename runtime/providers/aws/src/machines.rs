@@ -18,7 +18,7 @@ use base64::engine::general_purpose::STANDARD;
 use kit_graph::{Properties, Value};
 use kit_model::{
     Address, Authority, BootDisk, BootDocument, CallError, ClusterUid, Console, DataDisk, Epoch,
-    MachineId, MachineRequest, ProviderError,
+    Kitc, MachineId, MachineRequest, ProviderError,
 };
 use kit_provider::user_data::UserData;
 use kit_provider::{CloudError, CloudResult, CloudVolume};
@@ -327,7 +327,8 @@ impl InstanceLaunch<'_> {
             // The managers' role lists the instance types, and only an administrator can change it.
             "UnauthorizedOperation" => {
                 *message = format!(
-                    "{message}; if the managers' role does not allow {kind} yet, run `kitc aws iam FILE --apply`"
+                    "{message}; if the managers' role does not allow {kind} yet, run `{}`",
+                    Kitc::AwsUpdateRole
                 );
             }
             "InvalidKeyPair.NotFound" => {

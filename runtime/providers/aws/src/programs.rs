@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use kit_graph::Instance;
-use kit_model::{Address, GroupSpec, MemberSpec, Spec};
+use kit_model::{Address, GroupSpec, Kitc, MemberSpec, Spec};
 use kit_provider::user_data::Program;
 use kit_system::machine_program::{self, Architecture, MachineProgram, ProgramError};
 
@@ -148,8 +148,9 @@ impl Connection {
                  `kitc = {{ url, sha256 }}` to the machine"
             ),
             Ok(_) => format!(
-                "this kitc is no release, so {address} cannot download it. Unless its image has kitc, `kitc apply` sends it over SSH: \
-                 its SSH port must be open for this computer"
+                "this kitc is no release, so {address} cannot download it. Unless its image has kitc, `{}` sends it over SSH: \
+                 its SSH port must be open for this computer",
+                Kitc::Apply.name()
             ),
         })
     }

@@ -5,7 +5,7 @@
 
 use bollard::models::{Volume, VolumeCreateRequest};
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
-use kit_model::{ClusterUid, VolumeId};
+use kit_model::{ClusterUid, Kitc, VolumeId};
 use kit_provider::labels::{self, FORMED, Labels, RETIRED, UID, UNFINISHED};
 use kit_provider::{CloudError, CloudResult, CloudVolume, NewObject};
 
@@ -96,7 +96,8 @@ impl Engine {
         if has_record(&volumes, &name, FORMED) && volumes.iter().all(|it| it.name != name) {
             // A new volume with the same name would look like the one that had the state.
             let why = format!(
-                "volume {name} with the state of {address} is gone; `kitc replace {address} --new-volume` creates an empty one"
+                "volume {name} with the state of {address} is gone; `{}` creates an empty one",
+                Kitc::NewVolume(address.into())
             );
             return Err(CloudError::fatal("StateLost", why));
         }

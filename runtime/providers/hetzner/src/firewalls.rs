@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::IpNet;
 use kit_graph::{Instance, Properties};
-use kit_model::{Address, ClusterUid, Difference, Setting, Spec};
+use kit_model::{Address, ClusterUid, Difference, Kitc, Setting, Spec};
 use kit_provider::labels::{self, Labels};
 use kit_provider::{
     Cloud as _, CloudError, CloudMachine, CloudResource, CloudResult, Launch, NewObject, Scope,
@@ -138,7 +138,10 @@ fn declared(machine: &Properties) -> BTreeSet<Address> {
 fn not_created(address: &Address) -> CloudError {
     CloudError::not_yet(
         "NoSuchFirewall",
-        format!("the firewall {address} does not exist; `kitc apply` creates it"),
+        format!(
+            "the firewall {address} does not exist; `{}` creates it",
+            Kitc::Apply
+        ),
     )
 }
 

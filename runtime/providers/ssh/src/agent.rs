@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kit_agent::{BootPaths, HOST_RECORD, Installation};
-use kit_model::{CallError, ClusterUid, ErrorClass, HostWork, MachineId, VolumeId};
+use kit_model::{CallError, ClusterUid, ErrorClass, HostWork, Kitc, MachineId, VolumeId};
 use kit_planner::VolumeRecord;
 use kit_swarm::{Engine, ManagerEngine, run_command};
 use kit_system::clock::{Clock as _, SystemClock};
@@ -63,8 +63,8 @@ pub async fn serve_host(
     output.flush()?;
     for line in input.lines().take_while(|_| !is_replaced()) {
         // The error of the parser may quote a secret.
-        let request =
-            serde_json::from_str(&line?).map_err(|_| fatal("unknown request; run `kitc upgrade`"));
+        let request = serde_json::from_str(&line?)
+            .map_err(|_| fatal(format!("unknown request; run `{}`", Kitc::Upgrade)));
         let answer = match request {
             Ok(request) => agent.answer(request).await,
             Err(error) => Err(error),
@@ -386,7 +386,8 @@ impl Agent<'_> {
         let node = self.host.node()?;
         if let Some(node) = node.as_ref().filter(|_| node != adopts) {
             return Err(fatal(format!(
-                "the host is node {node} of a Swarm; run `kitc apply` to check it"
+                "the host is node {node} of a Swarm; run `{}` to check it",
+                Kitc::Apply
             )));
         }
         self.host.claim_data(&VolumeRecord {

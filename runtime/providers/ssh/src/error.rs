@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kit_agent::InstallationError;
-use kit_model::{Address, CallError, ErrorClass, HostWork};
+use kit_model::{Address, CallError, ErrorClass, HostWork, Kitc};
 use kit_provider::AccessError;
 use kit_swarm::{CommandError, InvalidUid, SwarmError};
 use kit_system::PathError;
@@ -96,7 +96,7 @@ pub(crate) enum HostError {
     NotEnrolled,
     #[error("{0} is not a host of the cluster")]
     UnknownHost(IpAddr),
-    #[error("the host of {0} is not set up; run `kitc apply`")]
+    #[error("the host of {0} is not set up; run `{apply}`", apply = Kitc::Apply)]
     NotSetUp(Address),
     #[error("the revision has no member {0}")]
     UnknownMember(Address),

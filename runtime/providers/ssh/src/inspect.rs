@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use kit_model::{Availability, IpNet, NodeId, SwarmSettings};
+use kit_model::{Availability, IpNet, Kitc, NodeId, SwarmSettings};
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::ssh::{SshError, SshLogin};
 use kit_system::{OperatorError, codes};
@@ -224,7 +224,10 @@ pub async fn inspect_swarm(login: &SshLogin) -> Result<FoundSwarm, OperatorError
     if facts.has("file", kit_system::machine::BOOT_DOCUMENT) {
         return Err(
             OperatorError::new(codes::CANNOT_ADOPT, format!("Kit manages {url} already"))
-                .with_help(format!("`kitc status --via {url}` shows its cluster")),
+                .with_help(format!(
+                    "`{}` shows its cluster",
+                    Kitc::StatusVia(url.as_str().into())
+                )),
         );
     }
     if let Some(finding) = foreign_engine(&facts) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use itertools::Itertools as _;
-use kit_model::{Address, Spec, SwarmPort, describe_closed_port};
+use kit_model::{Address, Kitc, Spec, SwarmPort, describe_closed_port};
 use kit_swarm::{DEFAULT_MTU, MTU_OPTION};
 use tokio::time::timeout;
 
@@ -194,7 +194,9 @@ impl<'a> Probes<'a> {
         if !results.unprobed.is_empty() {
             let hosts = results.unprobed.iter().map(name).join(", ");
             warnings.push(format!(
-                "{hosts}: the network was not probed from there, which needs bash. `kitc status` shows it after the change"
+                "{hosts}: the network was not probed from there, which needs bash. `{}` shows \
+                 it after the change",
+                Kitc::Status
             ));
         }
         Ok(warnings)

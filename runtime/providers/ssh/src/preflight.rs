@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use kit_model::{ClusterUid, MachineId, NewHost, NodeId};
+use kit_model::{ClusterUid, Kitc, MachineId, NewHost, NodeId};
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::machine_program::{Architecture, MachineProgram, ProgramError};
 
@@ -102,8 +102,9 @@ impl Candidate {
             .map(|it| &it.enrollment.address);
         let finding = if let Some(other) = other {
             format!(
-                "it belongs to another cluster, {}; `kitc destroy --keep-swarm` with the file of that cluster frees it",
-                other.cluster
+                "it belongs to another cluster, {}; `{}` with the file of that cluster frees it",
+                other.cluster,
+                Kitc::ReleaseOther
             )
         } else if let Some(former) =
             former.filter(|former| **former != self.target.address && !self.is_outside)

@@ -12,7 +12,7 @@ use kit_agent::HOST_RECORD;
 use kit_graph::{Secrets, Value};
 use kit_model::{
     Action, Address, Admission, Attachment, Call, CallError, ClusterClaim, ClusterUid, ContentHash,
-    ErrorClass, Generation, HostPlan, HostProblem, Hosts, Inventory, Machine, MachineId,
+    ErrorClass, Generation, HostPlan, HostProblem, Hosts, Inventory, Kitc, Machine, MachineId,
     MachineRequest, MachineState, Outcome, OwnershipTags, Provider, ProviderError, Spec, StepLog,
     Token, Volume, VolumeId, VolumeState,
 };
@@ -368,7 +368,7 @@ impl SshProvider {
         let mut session = Session::open(&route, false)
             .await
             .map_err(not_yet)?
-            .ok_or_else(|| not_yet("Kit is not installed; run `kitc apply`"))?;
+            .ok_or_else(|| not_yet(format!("Kit is not installed; run `{}`", Kitc::Apply)))?;
         if let Err(why) = admission() {
             return Ok(Outcome::NotSent(why.to_string()));
         }
@@ -524,14 +524,15 @@ fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Invent
         let (why, is_silent) = match reports.get(ip) {
             Some(Err(why)) if why.is_refused_login() => (
                 format!(
-                    "{}; after a new installation, run `kitc apply`",
-                    why.0.trim_end_matches('.')
+                    "{}; after a new installation, run `{}`",
+                    why.0.trim_end_matches('.'),
+                    Kitc::Apply
                 ),
                 false,
             ),
             Some(Err(why)) => (why.to_string(), true),
             _ => (
-                "Kit is not installed on it; run `kitc apply`".to_owned(),
+                format!("Kit is not installed on it; run `{}`", Kitc::Apply),
                 false,
             ),
         };

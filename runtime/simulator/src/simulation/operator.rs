@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState,
-    CommitResult, Condition, Consent, Inventory, Leadership, MEMBER_LABEL, MachineState,
+    CommitResult, Condition, Consent, Inventory, Kitc, Leadership, MEMBER_LABEL, MachineState,
     MoveObstacle, Node, NodeId, NodeState, Now, Outcome, Plan, SnapshotId, Spec, Versioned,
 };
 use kit_planner::{
@@ -811,7 +811,7 @@ impl Simulation {
                 TimelineActor::Operator,
                 "recover",
                 None,
-                "runs `kitc recover`, because the Swarm has no leader",
+                format!("runs `{}`, because the Swarm has no leader", Kitc::Recover),
             );
         }
         if !self.operator.is_recovering || self.operator.requests_in_flight > 0 {
@@ -840,7 +840,8 @@ impl Simulation {
             .filter(|_| !self.operator.has_reason_to_recover)
         {
             let what = format!(
-                "`kitc recover` has to {} for {}, although a voter runs its controller",
+                "`{}` has to {} for {}, although a voter runs its controller",
+                Kitc::Recover,
                 step.action.verb(),
                 step.address
             );

@@ -125,7 +125,7 @@ pub enum ChangeRefused {
         address: Address,
         /// "paused", "drained", "replaced" or "rebooted".
         verb: &'static str,
-        why: &'static str,
+        why: String,
     },
     /// The history does not have the revision.
     #[error("no revision {revision} in the history; it has {}", describe_history(.history))]
