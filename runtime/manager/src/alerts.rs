@@ -31,6 +31,7 @@ const NO_BACKUP: &str = "no-backup";
 const MTU: &str = "mtu";
 const NO_FACTS: &str = "no-facts";
 const NO_LEADER: &str = "no-leader";
+const CUT_OFF: &str = "cut-off";
 const NO_CONTROLLER: &str = "no-controller";
 const NOT_OBSERVED: &str = "not-observed";
 const NEW_SCRIPT: &str = "new-script";
@@ -110,7 +111,7 @@ impl AlertChange {
             delay: match kind {
                 REPAIR | DISK_FILLING | DISK_FULL | MTU | NEW_SCRIPT => Duration::ZERO,
                 _ if kind.starts_with(PORT_CLOSED) => Duration::ZERO,
-                NO_LEADER => LEADER_DELAY,
+                NO_LEADER | CUT_OFF => LEADER_DELAY,
                 NO_CONTROLLER | NOT_OBSERVED => OBSERVATION_DELAY,
                 HOST_BUSY => BUSY_DELAY,
                 NO_BACKUP => FIRST_BACKUP_DELAY,
@@ -221,10 +222,17 @@ fn alerts_of(manager: &Address, observation: Observation<'_>) -> Vec<AlertChange
             managers,
         } => {
             advice = format!("Managers that answer: {answering} of {managers}. {advice}");
-            (
-                NO_LEADER,
-                format!("Quorum lost: {manager} sees no Swarm leader"),
-            )
+            // A minority cannot know whether the others have a leader.
+            match answering > managers / 2 {
+                true => (
+                    NO_LEADER,
+                    format!("Quorum lost: {manager} sees no Swarm leader"),
+                ),
+                false => (
+                    CUT_OFF,
+                    format!("{manager} is cut off from most managers, or they are down"),
+                ),
+            }
         }
     };
     vec![AlertChange::start(kind, None, Finding { problem, advice })]
@@ -364,7 +372,7 @@ fn is_over(key: &str, report: &Report, knows_conditions: bool) -> bool {
         members.all(|member| member.facts.is_some() || !member.is_in_swarm())
     };
     match kind {
-        NO_LEADER | NO_CONTROLLER | NOT_OBSERVED | NEW_SCRIPT => true,
+        NO_LEADER | CUT_OFF | NO_CONTROLLER | NOT_OBSERVED | NEW_SCRIPT => true,
         NOT_READY | REPAIR => is_ready,
         NO_NODE => report.services.as_ref().is_some_and(|services| {
             !services.lacking.iter().any(|shortage| {

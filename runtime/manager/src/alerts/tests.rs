@@ -197,7 +197,7 @@ fn stopped_update_is_not_resolved_before_a_new_leader_has_planned() {
 #[test]
 fn election_is_silent_and_lost_quorum_resolves_no_other_alert() {
     let no_leader = Observation::NoLeader {
-        answering: 1,
+        answering: 2,
         managers: 3,
     };
     let (mut sender, down) = (Sender::new(), [worker(MemberState::NotReady)]);
@@ -207,10 +207,30 @@ fn election_is_silent_and_lost_quorum_resolves_no_other_alert() {
     assert_eq!(
         sender.observes(no_leader, 600),
         [format!(
-            "{problem}. Managers that answer: 1 of 3. Run: kitc status"
+            "{problem}. Managers that answer: 2 of 3. Run: kitc status"
         )]
     );
     assert_eq!(sender.sees(&down, 60), [format!("Resolved: {problem}")]);
+}
+
+#[test]
+fn minority_says_that_it_is_cut_off() {
+    for (answering, managers) in [(1, 3), (2, 4), (2, 5)] {
+        let mut sender = Sender::new();
+        let without_leader = |answering| Observation::NoLeader {
+            answering,
+            managers,
+        };
+        let problem = "managers.m1 is cut off from most managers, or they are down";
+        let lines = sender.observes(without_leader(answering), 120);
+        assert!(
+            lines.len() == 1 && lines[0].starts_with(problem),
+            "{lines:?}"
+        );
+        // Its return causes an election, which gets its own time.
+        assert_eq!(sender.observes(without_leader(managers), 40), NOTHING);
+        assert_eq!(sender.sees(&[], 30), [format!("Resolved: {problem}")]);
+    }
 }
 
 #[test]

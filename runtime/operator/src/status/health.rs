@@ -1,7 +1,7 @@
 //! Health of a cluster and its members, in the words of `kitc status`, the web page and the
 //! metrics.
 
-use kit_model::{Condition, Kitc, OperationKind, ServiceShortage, short_duration};
+use kit_model::{Condition, Kitc, MachineState, OperationKind, ServiceShortage, short_duration};
 use kit_planner::Next;
 use serde::Serialize;
 use strum::IntoStaticStr;
@@ -119,6 +119,18 @@ impl Report {
         )
     }
 
+    /// True if the managers whose machines do not answer are a majority, which may have a leader.
+    fn may_be_cut_off(&self) -> bool {
+        let silent = self.count(|member| {
+            member.is_manager()
+                && member
+                    .machines
+                    .iter()
+                    .any(|it| it.state == MachineState::Unknown)
+        });
+        silent > self.count(MemberReport::is_manager) / 2
+    }
+
     /// True if no manager names a leader, and no planned change of the leader explains that.
     #[must_use]
     pub fn has_no_known_leader(&self) -> bool {
@@ -217,8 +229,14 @@ impl Report {
             }
             // Without a revision, the managers are not known.
             Health::Down if !self.listed || managers == 0 => "no manager answers".into(),
+            Health::Down if self.may_be_cut_off() => format!(
+                "cut off from most managers, or they are down: {running} of {managers} in reach. \
+                 Workers keep running their tasks."
+            ),
             Health::Down => {
-                let why = if running > managers / 2 {
+                let why = if running.saturating_sub(self.electing_managers()) > managers / 2 {
+                    "no manager in reach sees a Swarm leader"
+                } else if running > managers / 2 {
                     "the Swarm has no leader"
                 } else {
                     "quorum lost"
@@ -310,7 +328,9 @@ impl Report {
                     Kitc::Status,
                 ));
             }
-            _ if self.needs_recovery => {}
+            Health::Down if self.may_be_cut_off() => causes.push(remark(
+"the other managers may have a leader: check them and the network before a recovery".to_owned())),
+_ if self.needs_recovery => {}
             _ => causes.extend(self.controller_cause()),
         }
         if let Some(why) = &self.paused {
