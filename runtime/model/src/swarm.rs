@@ -7,8 +7,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Address, Container, EnsembleReport, Generation, NodeId, Resources, SwarmService, TrafficReport,
-    Workload,
+    Address, Container, EnsembleReport, Generation, NodeId, Resources, SwarmService, Timestamp,
+    TrafficReport, Workload,
 };
 
 /// Leadership, as reported by the local Docker Engine. Only a committed write proves it.
@@ -119,6 +119,10 @@ pub struct Node {
     /// Number of tasks that run, start or stop on it, jobs included. 0 if it is down, or
     /// [`SwarmView::workload`] was not read.
     pub running_tasks: u32,
+    /// Time of the last change of its state or settings, by the leader's clock. None if the Swarm
+    /// does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed_at: Option<Timestamp>,
     pub labels: Arc<BTreeMap<String, String>>,
     /// Version. An update must name it.
     pub version: u64,

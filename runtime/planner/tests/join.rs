@@ -58,6 +58,7 @@ fn node(address: &str, generation: u64) -> Node {
         host_name: None,
         resources: kit_model::Resources::NONE,
         running_tasks: 0,
+        changed_at: None,
         labels: Arc::default(),
         version: 1,
     }

@@ -599,6 +599,9 @@ fn by_name<T: DeserializeOwned>(value: impl Serialize) -> Option<T> {
 
 fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, SwarmError> {
     let claim = claim_of(&node, uid);
+    let changed_at = crate::workload::time_of(&node.updated_at)
+        .and_then(|at| at.as_millisecond().try_into().ok())
+        .map(kit_model::Timestamp::from_millis);
     let Some(id) = node.id.filter(|id| !id.is_empty()) else {
         return Err(SwarmError::NodeWithoutId);
     };
@@ -639,6 +642,7 @@ fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, SwarmError> {
             .map(resources_of)
             .unwrap_or_default(),
         running_tasks: 0,
+        changed_at,
         labels,
         version,
     })

@@ -67,7 +67,7 @@ pub(crate) async fn list_services(
     Ok(services)
 }
 
-fn time_of(text: &Option<String>) -> Option<Timestamp> {
+pub(crate) fn time_of(text: &Option<String>) -> Option<Timestamp> {
     text.as_ref()?.parse().ok()
 }
 

@@ -312,6 +312,7 @@ fn prober(id: &str, role: Role, state: MemberState, closed: &[&str]) -> MemberRe
         availability: kit_model::Availability::Active,
         reachability: None,
         leader: false,
+        changed_at: None,
     };
     MemberReport {
         address: id.into(),
@@ -338,6 +339,18 @@ fn closed_port_is_named_if_it_makes_a_node_unready_but_not_if_the_node_is_gone()
     );
     members[1].facts = None;
     assert_eq!(PortCheck::of(&members), PortCheck::default());
+}
+
+#[test]
+fn node_that_has_just_joined_or_returned_has_time_for_its_facts() {
+    let mut members = ["m1", "m2"].map(|id| prober(id, Role::Manager, MemberState::Ready, &[]));
+    members[1].facts = None;
+    members[1].nodes[0].changed_at = Some(Timestamp::ZERO);
+    let mut report = cluster(&members, &[]);
+    for (seconds, warns) in [(50, false), (70, true)] {
+        report.observed_at = Timestamp::from_millis(seconds * 1000);
+        assert_eq!(unheard_warning(&report).is_some(), warns);
+    }
 }
 
 #[test]

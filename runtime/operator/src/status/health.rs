@@ -255,7 +255,7 @@ impl Report {
             }
             Health::Unknown if !self.listed => "the provider did not list all machines".into(),
             Health::Unknown if all == 0 => "the committed revision cannot be read".into(),
-            Health::Unknown => format!("{ready} of {nodes} ready; the others have not reported"),
+            Health::Unknown => format!("{ready} of {nodes} ready; the others are not known yet"),
             Health::Destroyed => {
                 let volumes = list(self.volumes.iter(), MAX_ROWS_PER_GROUP).unwrap_or_default();
                 format!("volumes {volumes} are kept")

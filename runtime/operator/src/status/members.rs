@@ -190,6 +190,9 @@ pub struct NodeReport {
     pub reachability: Option<Reachability>,
     /// True for the leader.
     pub leader: bool,
+    /// Time of the last change of its state or settings.
+    #[serde(skip)]
+    pub changed_at: Option<Timestamp>,
 }
 
 impl ClusterView {
@@ -350,6 +353,7 @@ impl NodeReport {
                 .or_else(|| node.address.as_ref().map(Address::host_name)),
             role: node.manager.map_or(node.role, |_| NodeRole::Manager),
             ip: node.ip,
+            changed_at: node.changed_at,
             state: node.state,
             availability: node.availability,
             reachability: node.manager.map(|status| status.reachability),

@@ -18,6 +18,9 @@ pub const PORT_CLOSED: &str = "KIT7101";
 /// Age of a machine from which its facts must be known.
 const FIRST_REPORT_WITHIN: Duration = Duration::from_mins(3);
 
+/// The same after a node has joined or returned: two reports with their timeouts.
+const NEXT_REPORT_WITHIN: Duration = Duration::from_mins(1);
+
 /// Ports of the Swarm, as the nodes have probed them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PortCheck {
@@ -69,7 +72,9 @@ pub fn unheard_warning(report: &Report) -> Option<Finding> {
             .machines
             .iter()
             .filter_map(|machine| machine.created_at);
+        let mut changes = member.nodes.iter().filter_map(|node| node.changed_at);
         let is_new = member.operation.is_some()
+            || changes.any(|at| report.observed_at - at < NEXT_REPORT_WITHIN)
             || times.any(|at| report.observed_at - at < FIRST_REPORT_WITHIN);
         member.is_in_swarm() && member.is_ready() && member.facts.is_none() && !is_new
     })?;

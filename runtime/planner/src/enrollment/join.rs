@@ -430,6 +430,7 @@ mod tests {
             host_name: None,
             resources: kit_model::Resources::NONE,
             running_tasks: 0,
+            changed_at: None,
             labels: std::sync::Arc::default(),
             version: 1,
         }

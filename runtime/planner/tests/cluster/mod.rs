@@ -1432,6 +1432,7 @@ pub fn node(id: &str, address: &Address, generation: u64, voter: bool) -> Node {
         host_name: None,
         resources: kit_model::Resources::NONE,
         running_tasks: 0,
+        changed_at: None,
         labels: Arc::new(record.into_iter().collect()),
         version: 7,
     }

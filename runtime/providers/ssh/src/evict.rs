@@ -139,6 +139,7 @@ mod tests {
             host_name: None,
             resources: kit_model::Resources::NONE,
             running_tasks: 0,
+            changed_at: None,
             labels: Default::default(),
             version: 1,
         }

@@ -144,6 +144,7 @@ impl SimCloud {
             host_name: None,
             resources: kit_model::Resources::NONE,
             running_tasks: self.tasks_of(entry, state),
+            changed_at: None,
             labels: entry.labels.clone(),
             version: entry.version,
         }
