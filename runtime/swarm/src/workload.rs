@@ -53,6 +53,7 @@ pub(crate) async fn list_services(
     let mut tasks_by_service = tasks
         .into_iter()
         .into_group_map_by(|task| task.service_id.clone().unwrap_or_default());
+    let scheduled_at = last_scheduling(nodes);
     let nodes: Vec<NodeAttributes> = nodes.iter().cloned().map(attributes_of).collect();
     let convert = |service: models::Service| {
         let tasks = service
@@ -60,7 +61,7 @@ pub(crate) async fn list_services(
             .as_ref()
             .and_then(|id| tasks_by_service.remove(id))
             .unwrap_or_default();
-        service_of(service, tasks, &nodes)
+        service_of(service, tasks, &nodes, scheduled_at)
     };
     let mut services: Vec<SwarmService> = services.into_iter().map(convert).collect();
     services.sort_by(|one, other| one.name.cmp(&other.name));
@@ -71,10 +72,23 @@ pub(crate) fn time_of(text: &Option<String>) -> Option<Timestamp> {
     text.as_ref()?.parse().ok()
 }
 
+/// Returns a time since which the scheduler has tried all tasks in its queue. It does that after
+/// each change of a node, and writes the time into their status.
+fn last_scheduling(nodes: &[models::Node]) -> Option<Timestamp> {
+    /// The scheduler collects changes for up to a second, and that of a new leader starts late.
+    const DELAY: SignedDuration = SignedDuration::from_secs(15);
+    let changed_at = nodes
+        .iter()
+        .filter_map(|node| time_of(&node.updated_at))
+        .max();
+    changed_at.filter(|at| Timestamp::now().duration_since(*at) >= DELAY)
+}
+
 fn service_of(
     service: models::Service,
     tasks: Vec<models::Task>,
     nodes: &[NodeAttributes],
+    scheduled_at: Option<Timestamp>,
 ) -> SwarmService {
     let spec = service.spec.unwrap_or_default();
     let template = spec.task_template.unwrap_or_default();
@@ -214,7 +228,11 @@ fn service_of(
         was_placed: !used_nodes.is_empty()
             || tasks.iter().any(|task| is_later(task, &service.updated_at)),
         has_stale_task: tasks.iter().any(|task| {
-            is_pending(task) && time_of(&task.created_at) < time_of(&service.updated_at)
+            // An election changes the time of a service too, so that alone proves nothing.
+            let tried_at = task.status.as_ref().and_then(|it| time_of(&it.timestamp));
+            is_pending(task)
+                && time_of(&task.created_at) < time_of(&service.updated_at)
+                && tried_at < scheduled_at
         }),
         used_nodes,
         max_per_node: if has_host_port {
@@ -669,5 +687,25 @@ mod tests {
         );
         let job = read(job, &[]).await;
         assert_eq!((job.mode, job.hazard), (ServiceMode::Job, None));
+    }
+
+    #[test]
+    fn pending_task_is_stale_only_if_the_scheduler_has_ignored_a_change_of_a_node() {
+        let is_stale = |tried_at: &str, node_changed_at: &str| {
+            let (mut web, mut pending) =
+                (replicated(&json!({})), task("00", 1, "running", "pending"));
+            web["UpdatedAt"] = json!("2026-01-01T00:00:10Z");
+            pending["Status"]["Timestamp"] = json!(tried_at);
+            let all = json!([web, pending, { "UpdatedAt": node_changed_at }]);
+            let (web, pending, node) = serde_json::from_value(all).unwrap();
+            service_of(web, vec![pending], &[], last_scheduling(&[node])).has_stale_task
+        };
+        let (earlier, later) = ("2026-01-01T00:00:20Z", "2026-01-01T00:00:30Z");
+        assert!(is_stale(earlier, later));
+        assert!(!is_stale(later, earlier), "the scheduler still tries it");
+        assert!(
+            !is_stale(earlier, &Timestamp::now().to_string()),
+            "its node has just returned"
+        );
     }
 }
