@@ -1,5 +1,6 @@
 //! Server side: a manager answers requests, with limits.
 
+use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -105,6 +106,9 @@ pub enum Rejected {
     /// The client does not speak TLS 1.3, or does not trust the certificate.
     #[error("TLS handshake failed: {0}")]
     NoTls(String),
+    /// The client has given up, as nodes do while a manager is slow. That is not reported.
+    #[error("the client has closed the connection")]
+    Closed,
     /// The request exceeds the size limit of the protocol.
     #[error("the request is too large")]
     TooLarge,
@@ -170,7 +174,9 @@ impl Server {
         // HTTP starts with its method, and TLS with the byte 22.
         if first[0].is_ascii_uppercase() {
             self.start_download(stream, from);
-        } else if let Err(why) = self.answer(stream, from, &place).await {
+        } else if let Err(why) = self.answer(stream, from, &place).await
+            && why != Rejected::Closed
+        {
             self.handler.rejected(from, why);
         }
     }
@@ -198,7 +204,10 @@ impl Server {
         let mut stream = timeout_at(deadline, acceptor.accept(stream))
             .await
             .map_err(|_| Rejected::TooSlow)?
-            .map_err(|error| Rejected::NoTls(error.to_string()))?;
+            .map_err(|error| match error.kind() {
+                io::ErrorKind::InvalidData => Rejected::NoTls(error.to_string()),
+                _ => Rejected::Closed,
+            })?;
         if let Some(chain) = stream.get_ref().1.peer_certificates() {
             // Several Swarms may share an external CA.
             let sender = NodeIdentity::from_chain(chain)
@@ -265,6 +274,9 @@ async fn read_until<T>(
     match timeout_at(deadline, request).await {
         Ok(Ok(request)) => Ok(request),
         Ok(Err(ReadError::TooLarge)) => Err(Rejected::TooLarge),
+        Ok(Err(ReadError::Incomplete(error))) if error.kind() != io::ErrorKind::InvalidData => {
+            Err(Rejected::Closed)
+        }
         Ok(Err(error)) => Err(Rejected::Invalid(error.to_string())),
         Err(_) => Err(Rejected::TooSlow),
     }

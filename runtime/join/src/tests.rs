@@ -368,6 +368,11 @@ async fn invalid_requests_are_rejected_in_time() {
     let manager = Manager::with(&ca(), &MANAGER).await;
     // A check of the port is not reported.
     drop(TcpStream::connect(manager.at).await.unwrap());
+    // Nor is a client that gives up during or after the handshake.
+    let mut impatient = TcpStream::connect(manager.at).await.unwrap();
+    impatient.write_all(&[22, 3, 1]).await.unwrap();
+    drop(impatient);
+    drop(connect(&manager).await);
     // Not TLS.
     let mut plain = TcpStream::connect(manager.at).await.unwrap();
     plain.write_all(b"hello\r\n\r\n").await.unwrap();
