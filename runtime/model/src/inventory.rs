@@ -82,6 +82,9 @@ pub enum HostProblem {
         /// True if it has a power command that may help, so that [`crate::Action::RebootMachine`]
         /// works.
         has_power: bool,
+        /// True if it runs, and refuses the login or lacks Kit, as after a new installation.
+        #[serde(default)]
+        is_running: bool,
     },
     /// Its last boot failed, with this error.
     BootFailed(String),

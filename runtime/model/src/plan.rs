@@ -367,6 +367,9 @@ pub enum Condition {
         /// The reason why Kit does not restart it.
         because: String,
     },
+    /// A host refuses the login, or lacks Kit. Neither a restart nor another host is needed.
+    #[display("the host runs, but Kit has no access to it ({why})")]
+    HostRefuses { why: String },
     #[display("boot failed, and is repeated: {why}")]
     BootFailed { why: String },
     /// The Swarm has no leader, and no controller has a step or a timer that changes that.
@@ -647,6 +650,7 @@ impl Condition {
                 is_overdue: true, ..
             } => Kitc::AllowOutage,
             Self::RecoveryFailed { .. } | Self::NeedsRecovery { .. } => Kitc::Recover,
+            Self::HostRefuses { .. } => Kitc::Apply,
             Self::PromotedByHand { node } => Kitc::docker(["node", "demote", node.as_str()]),
             Self::MassFailure { .. } | Self::WrongIp { .. } => Kitc::Replace(member()),
             Self::NeedsOutage | Self::OperatorTerminates { .. } => Kitc::ApplyWithOutage,
@@ -727,7 +731,7 @@ impl Condition {
             Self::RecoveryFailed { .. } => ("KIT7056", NeedsAction),
             Self::NodeStillReady { .. } => ("KIT7057", Routine),
             Self::HostRestarts { .. } => ("KIT7063", Other),
-            Self::HostUnreachable { .. } => ("KIT7064", NeedsAction),
+            Self::HostUnreachable { .. } | Self::HostRefuses { .. } => ("KIT7064", NeedsAction),
             Self::BootFailed { .. } => ("KIT7065", Other),
             Self::StateFull { .. } => ("KIT7066", NeedsAction),
             Self::WaitingForSuccessor { .. } => ("KIT7067", Routine),

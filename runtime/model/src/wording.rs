@@ -82,6 +82,9 @@ impl Condition {
             Self::ImageUnavailable { .. } => {
                 "Kit tries again every 30s. Push the image, renew the login of the service, or load the image on another node"
             }
+            Self::HostRefuses { .. } => {
+                "If it was installed again, check that your own `ssh` reaches it, and apply the file"
+            }
             Self::PromotedByHand { .. } => "Demote it on a manager",
             Self::ServiceHarmed(_) => &format!(
                 "The remaining machines stay. Go back with `{}`, or remove the cause and continue",

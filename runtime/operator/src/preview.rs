@@ -345,6 +345,9 @@ impl Operator {
             match checks.await {
                 Ok((warnings, reinstalled)) => {
                     plan.warnings.extend(warnings);
+                    // The operator's login works, so this change restores the access of the managers.
+                    plan.conditions
+                        .retain(|it| !matches!(it.reason, Some(Condition::HostRefuses { .. })));
                     if let Some(view) = view {
                         plan.review.add_reinstalled(view, reinstalled);
                     }
@@ -369,9 +372,8 @@ impl Operator {
                 {
                     view.specs.insert(Arc::clone(new));
                     return Ok(Some(format!(
-                        "{}; `{}` with this file stores it again",
-                        error.message,
-                        Kitc::Apply
+                        "{}; applying this file stores it again",
+                        error.message
                     )));
                 }
                 stored => view.specs.insert(stored?.spec),

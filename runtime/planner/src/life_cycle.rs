@@ -106,10 +106,16 @@ fn next_step<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) -> Step
     let Some(machine) = member.observed.newest() else {
         return replace_machine(plan, member, operation);
     };
-    if let Some(HostProblem::Unreachable { why, has_power }) =
-        plan.facts.inventory.problems.get(&machine.id)
+    if let Some(HostProblem::Unreachable {
+        why,
+        has_power,
+        is_running,
+    }) = plan.facts.inventory.problems.get(&machine.id)
     {
-        return restart_host(plan, member, why, *has_power);
+        return match is_running {
+            true => host::await_access(plan, member, why),
+            false => restart_host(plan, member, why, *has_power),
+        };
     }
     let phase = operation.map(|operation| phase_with(operation, machine));
     plan.state_mut().advance(address, phase);

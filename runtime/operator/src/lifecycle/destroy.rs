@@ -273,6 +273,7 @@ mod tests {
         let problem = HostProblem::Unreachable {
             why: "timeout".to_owned(),
             has_power: false,
+            is_running: false,
         };
         inventory.problems.insert("host".into(), problem);
         assert_eq!(

@@ -97,6 +97,7 @@ impl ConditionReport {
             Some(
                 Condition::HostRestarts { .. }
                     | Condition::HostUnreachable { .. }
+                    | Condition::HostRefuses { .. }
                     | Condition::HostBusy { .. }
                     | Condition::PlannedReboot { .. }
                     | Condition::MemberPaused { .. }
@@ -275,6 +276,11 @@ impl ClusterView {
         };
         Some(match inventory.problems.get(host).cloned() {
             Some(HostProblem::BootFailed(why)) => Condition::BootFailed { why },
+            Some(HostProblem::Unreachable {
+                why,
+                is_running: true,
+                ..
+            }) => Condition::HostRefuses { why },
             Some(HostProblem::Unreachable { why, .. }) => Condition::HostUnreachable {
                 why,
                 because: because.to_owned(),

@@ -95,6 +95,25 @@ pub(super) fn restart_host<'s>(
         .inspect_err(|_| plan.state_mut().cancel(address))
 }
 
+/// Waits for an operator to set up a host that runs, and refuses Kit with the error `why`.
+pub(super) fn await_access<'s>(
+    plan: &mut PlanBuilder<'s>,
+    member: &MemberContext<'s>,
+    why: &str,
+) -> StepResult {
+    match end_host_operation(plan, member, why) {
+        Ok(())
+        | Err(Refusal {
+            condition: Condition::HostUnreachable { .. },
+            ..
+        }) => Err(Condition::HostRefuses {
+            why: why.to_owned(),
+        }
+        .into()),
+        waits => waits,
+    }
+}
+
 /// Ends the open operation of a host that does not answer, unless it must still wait.
 fn end_host_operation<'s>(
     plan: &mut PlanBuilder<'s>,

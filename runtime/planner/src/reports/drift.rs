@@ -276,6 +276,11 @@ pub fn host_problem(inventory: &Inventory, address: &Address) -> Option<String> 
         {
             work.to_string()
         }
+        Some(HostProblem::Unreachable {
+            why,
+            is_running: true,
+            ..
+        }) => Condition::HostRefuses { why }.to_string(),
         Some(HostProblem::Unreachable { why, .. }) => format!("host does not answer ({why})"),
         Some(HostProblem::DockerDown) => "Docker does not answer".to_owned(),
         None => return None,

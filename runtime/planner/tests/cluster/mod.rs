@@ -680,6 +680,7 @@ impl TestCluster {
                 let problem = HostProblem::Unreachable {
                     why: "timeout".to_owned(),
                     has_power: has("power"),
+                    is_running: has("running"),
                 };
                 let id = machine.id.clone();
                 self.inventory.problems.insert(id, problem);

@@ -522,19 +522,11 @@ fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Invent
         }
         // A restart does not help a host that refuses the login, and would interrupt its setup.
         let (why, is_silent) = match reports.get(ip) {
-            Some(Err(why)) if why.is_refused_login() => (
-                format!(
-                    "{}; after a new installation, run `{}`",
-                    why.0.trim_end_matches('.'),
-                    Kitc::Apply
-                ),
-                false,
-            ),
+            Some(Err(why)) if why.is_refused_login() => {
+                (why.0.trim_end_matches('.').to_owned(), false)
+            }
             Some(Err(why)) => (why.to_string(), true),
-            _ => (
-                format!("Kit is not installed on it; run `{}`", Kitc::Apply),
-                false,
-            ),
+            _ => ("Kit is not installed on it".to_owned(), false),
         };
         let id = unreachable_machine(*ip);
         let ownership = OwnershipTags {
@@ -562,6 +554,7 @@ fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Invent
             HostProblem::Unreachable {
                 why,
                 has_power: is_silent && host.power.is_some(),
+                is_running: !is_silent,
             },
         );
     }

@@ -270,6 +270,7 @@ impl Simulation {
             let problem = HostProblem::Unreachable {
                 why: "timeout".to_owned(),
                 has_power: has_power(member),
+                is_running: false,
             };
             inventory.problems.insert(id, problem);
         }
