@@ -733,12 +733,22 @@ impl ReconcileState {
         }
         let is_new = node == NodeHealth::Missing || seen.state.intent(address).is_some();
         if is_new && (is_running || machine.state == MachineState::Pending) {
-            // Kit does not interrupt the scripts of a host, so the time counts from its end. A
-            // script that has failed gets no new time.
-            let is_in_setup = seen.inventory.boot_work(&machine.id).is_some()
+            // Kit interrupts no script and no package manager of a host, so the time counts from
+            // their end. A boot that has failed gets no new time.
+            let is_in_setup = seen.inventory.busy.contains_key(&machine.id)
                 && !seen.inventory.problems.contains_key(&machine.id);
             self.timers
                 .confirm(Timer::Joining, machine.id.as_str(), 0, now);
+            if let Some(redeemed) = seen.state.redeemed.get(address)
+                && redeemed.generation == machine.ownership.generation
+            {
+                self.timers.confirm(
+                    Timer::Admitted,
+                    machine.id.as_str(),
+                    redeemed.has_turn.into(),
+                    now,
+                );
+            }
             let has_turn = |(other, redeemed): (&Address, &Redemption)| {
                 let member = observed.member(other);
                 other != address

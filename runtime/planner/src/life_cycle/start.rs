@@ -11,17 +11,27 @@ use crate::reconcile_state::timers::Timer;
 use crate::repair::is_from_recovery;
 use crate::step::StepResult;
 
+/// Time that a machine has after its admission, also beyond `start_timeout`. Docker gives up a join
+/// after 20 s.
+const JOIN_TIME: Duration = Duration::from_secs(30);
+
 /// Returns the time that a new machine has left to start and join.
 pub(super) fn start_left<'s>(
     facts: &'s Facts<'s>,
     member: &MemberContext<'s>,
     machine: &Machine,
 ) -> Duration {
-    facts.left(
-        Timer::Joining,
+    let (id, limit) = (
         machine.id.as_str(),
         facts.policy.start_timeout(member.group),
-    )
+    );
+    match (
+        facts.left(Timer::Joining, id, limit),
+        facts.elapsed(Timer::Admitted, id),
+    ) {
+        (Duration::ZERO, Some(elapsed)) => facts.timer(JOIN_TIME, elapsed),
+        (left, _) => left,
+    }
 }
 
 /// Returns the condition of a running machine whose node has not joined yet.
@@ -42,7 +52,7 @@ pub(super) fn start_condition<'s>(
         Condition::BootFailed {
             why: why.to_owned(),
         }
-    } else if let Some(work) = facts.inventory.boot_work(&machine.id) {
+    } else if let Some(&work) = facts.inventory.busy.get(&machine.id) {
         Condition::HostBusy { work }
     } else if is_in_setup(facts, member, machine) {
         Condition::SetupRunning {

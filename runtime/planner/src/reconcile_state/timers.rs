@@ -21,6 +21,8 @@ pub(crate) enum Timer {
     Unreachable,
     /// A new machine has no ready node.
     Joining,
+    /// The same, since its join ticket was accepted. Level 1 once a manager has its turn.
+    Admitted,
     /// A member has an operation, or a group has a wave. The level rises with the generation, and
     /// with the phase of a wave.
     Operation,

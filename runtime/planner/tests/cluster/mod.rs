@@ -51,6 +51,8 @@ pub struct TestCluster {
     pub observations: Vec<u64>,
     /// Result of all observations before the last one, if it differs.
     pub earlier: Option<(Inventory, SwarmView)>,
+    /// True if only the last observation has the redeemed join tickets.
+    pub is_admitted_late: bool,
 }
 
 pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
@@ -302,6 +304,7 @@ impl TestCluster {
             is_confirmed: false,
             observations: vec![0, 900],
             earlier: None,
+            is_admitted_late: false,
         }
     }
 
@@ -1132,6 +1135,7 @@ impl TestCluster {
                     r#"{"generation": 4, "role": "manager", "nonce": "00", "has_turn": true}"#;
                 let turn = serde_json::from_str(turn).expect("a redemption");
                 self.state.redeemed.insert(address(1), turn);
+                self.is_admitted_late = has("late");
             }
             "voters" => self.state.voters.members = (1..words.len()).map(address).collect(),
             "tasks-unreadable" => self.swarm.workload = Workload::Unreadable("timeout".to_owned()),
@@ -1281,6 +1285,8 @@ impl TestCluster {
             .as_ref()
             .map(|(seen, swarm)| (sorted(seen), swarm));
         let spec = &self.specs[self.state.revision.as_str()].scaled(&self.state);
+        let mut not_admitted = self.state.clone();
+        not_admitted.redeemed.clear();
         let mut now = Now::default();
         let mut next = self.observations.first().copied().unwrap_or(0);
         for observation in &self.observations {
@@ -1296,7 +1302,12 @@ impl TestCluster {
                 };
                 seen.at = now;
                 reconcile_state.record_boot_reports(&self.findings);
-                reconcile_state.observe(spec, seen, swarm, &self.state, now, &self.policy);
+                let state = if self.is_admitted_late && seconds < last {
+                    &not_admitted
+                } else {
+                    &self.state
+                };
+                reconcile_state.observe(spec, seen, swarm, state, now, &self.policy);
             }
             next = *observation;
         }
