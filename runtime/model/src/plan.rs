@@ -141,7 +141,7 @@ pub enum Condition {
     },
     #[display("machine is running; its node has not joined the Swarm yet")]
     Joining { machine: MachineId },
-    #[display("node is down; repair starts in {}", short_duration(*grace_left))]
+    #[display("node is down; Kit reboots the machine in {}", short_duration(*grace_left))]
     NodeDown {
         #[serde(rename = "grace_left_ms", with = "serde_millis")]
         grace_left: Duration,
@@ -275,7 +275,7 @@ pub enum Condition {
     #[display("the cluster state is damaged: {why}")]
     StoreCorrupt { why: String },
     #[display("{}", match grace_left {
-        Some(left) => format!("ensemble member is not healthy: {why}; repair starts in {}", short_duration(*left)),
+        Some(left) => format!("ensemble member is not healthy: {why}; Kit reboots the machine in {}", short_duration(*left)),
         None => format!("ensemble member is not healthy yet: {why}"),
     })]
     #[serde(rename = "service-down")]

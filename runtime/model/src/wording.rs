@@ -126,6 +126,10 @@ impl Condition {
             Self::Joining { .. } => {
                 "the host is being set up; its node has not joined the Swarm yet".into()
             }
+            Self::NodeDown { grace_left } => format!(
+                "node is down; Kit reboots the host in {}",
+                short_duration(*grace_left)
+            ),
             Self::Rebooting { left } => format!(
                 "host was rebooted; Kit stops Docker and sets it up again if it is not healthy in {}",
                 short_duration(*left)
