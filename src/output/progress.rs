@@ -1,6 +1,8 @@
 //! Progress of long work. A terminal shows one live line for each machine; a log gets a line when
 //! something changes.
 
+mod board;
+
 use std::io::{self, IsTerminal as _, Write};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,14 +15,9 @@ use kit_operator::{Progress, TargetProgress};
 use kit_system::OperatorError;
 use parking_lot::Mutex;
 
+use self::board::Board;
 use crate::output::printable::printable_line;
 use crate::{Failure, interrupt};
-
-/// Lines that fit a terminal of the usual height.
-const MAX_LINES: usize = 20;
-
-/// Waits that one line of a log names.
-const MAX_LOGGED: usize = 3;
 
 /// Interval at which a log shows a long copy.
 const LOG_EVERY: Duration = Duration::from_secs(5);
@@ -75,11 +72,9 @@ pub(crate) fn note_slow_answer(text: &str) {
 /// Progress on standard error. The live lines go when it is dropped.
 pub(crate) struct ProgressDisplay {
     bar: Option<ProgressBar>,
-    /// The last line of a log.
-    logged: Mutex<String>,
+    /// Time of the last [`Self::activity`] in a log.
     logged_at: Mutex<Instant>,
-    /// The targets as last reported.
-    targets: Mutex<Vec<TargetProgress>>,
+    board: Mutex<Board>,
     moves: Moves,
 }
 
@@ -96,9 +91,9 @@ impl ProgressDisplay {
         });
         Self {
             bar,
-            logged: Mutex::default(),
+
             logged_at: Mutex::new(Instant::now()),
-            targets: Mutex::default(),
+            board: Mutex::new(Board::new(Instant::now())),
             moves: moves.clone(),
         }
     }
@@ -147,75 +142,21 @@ impl Progress for ProgressDisplay {
     }
 
     fn targets(&self, targets: Vec<TargetProgress>, message: &str) {
-        *self.targets.lock() = targets;
+        let finished = self.board.lock().set_targets(targets, Instant::now());
+        finished.iter().for_each(|line| self.step(line));
         self.waits_for(message);
     }
 
     fn waits_for(&self, message: &str) {
-        let targets = self.targets.lock();
+        let (mut board, now) = (self.board.lock(), Instant::now());
+        board.set_message(message, now);
         let Some(bar) = &self.bar else {
-            let text = log_line(&targets, message);
-            if std::mem::replace(&mut *self.logged.lock(), text.clone()) != text {
-                self.step(&text);
+            if let Some(line) = board.next_log_line(now) {
+                self.step(&line);
             }
             return;
         };
-        let lines = live_lines(&targets, message, &self.moves);
+        let lines = board.live_lines(&self.moves, now);
         bar.set_message(lines.iter().map(|line| printable_line(line)).join("\n"));
     }
-}
-
-/// Returns `2 of 5 up to date; waiting for …`.
-fn heading(targets: &[TargetProgress], message: &str) -> String {
-    let done = targets.iter().filter(|target| target.waits_for.is_none());
-    match (targets.len(), message) {
-        (0, _) => format!("waiting: {message}"),
-        (total, "") => format!("{} of {total} up to date", done.count()),
-        (total, _) => format!(
-            "{} of {total} up to date; waiting for {message}",
-            done.count()
-        ),
-    }
-}
-
-/// Returns the heading with the first few waits.
-fn log_line(targets: &[TargetProgress], message: &str) -> String {
-    let mut waits = targets
-        .iter()
-        .sorted_by_key(|target| target.is_queued)
-        .filter_map(|target| {
-            Some(format!(
-                "{}: {}",
-                target.address,
-                target.waits_for.as_ref()?
-            ))
-        });
-    let mut text = waits.by_ref().take(MAX_LOGGED).join("; ");
-    if let more @ 1.. = waits.count() {
-        text += &format!("; and {more} more");
-    }
-    heading(targets, if message.is_empty() { &text } else { message })
-}
-
-/// Returns the heading, and a line for each target. Of too many, those at work come first.
-fn live_lines(targets: &[TargetProgress], message: &str, moves: &Moves) -> Vec<String> {
-    let mut ordered = Vec::from_iter(targets);
-    if ordered.len() > MAX_LINES {
-        ordered.sort_by_key(|target| (target.waits_for.is_none(), target.is_queued));
-    }
-    let rows = ordered.iter().take(MAX_LINES).map(|target| {
-        let state = target.waits_for.as_deref().unwrap_or("up to date");
-        format!(
-            "  {:<16} {}",
-            moves.current(target.address.as_str()),
-            moves.in_text(state)
-        )
-    });
-    let more = targets
-        .len()
-        .checked_sub(MAX_LINES)
-        .filter(|more| *more > 0);
-    let heading = moves.in_text(&heading(targets, message));
-    let more = more.map(|more| format!("  and {more} more"));
-    itertools::chain!([heading], rows, more).collect()
 }

@@ -1,6 +1,7 @@
 //! Progress of a cluster until it is up to date.
 
 mod obstacles;
+mod steps;
 mod through_provider;
 
 use std::collections::BTreeMap;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use kit_model::{Address, ClusterState, Condition, GroupSpec, Kitc, Spec, Versioned};
+use kit_model::{Address, ClusterState, GroupSpec, Kitc, Spec, Versioned};
 use kit_planner::{Drift, DriftKind, drift};
 use kit_system::{OperatorError, codes};
 use tokio::time::Instant;
@@ -193,31 +194,7 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>> {
         ));
     }
     let mut found = drift(spec, inventory, Some(view.require_swarm()?), view.state());
-    // Only the leader has the boot reports of machines, the errors of the provider, and the service
-    // that an update waits for.
-    for blocked in view.leader_conditions() {
-        let is_known_only_to_leader = matches!(
-            blocked.reason,
-            Condition::ServiceBudget { .. }
-                | Condition::WaitingForTasks { .. }
-                | Condition::PinningService { .. }
-                | Condition::PullingImage { .. }
-                | Condition::PinningToImage { .. }
-                | Condition::MovingTasks { .. }
-                | Condition::MovingData { .. }
-                | Condition::MoveBlocked { .. }
-                | Condition::Backoff { .. }
-                | Condition::NoSuccessor { .. }
-                | Condition::BootFailed { .. }
-        );
-        if is_known_only_to_leader
-            && let Some(drift) = found
-                .iter_mut()
-                .find(|drift| drift.address == blocked.address)
-        {
-            drift.why = blocked.reason.message_in(inventory.wording());
-        }
-    }
+    steps::explain_waits(&mut found, view);
     // Nodes that only wait for their turn come last.
     found.sort_by_key(|drift| is_queued(drift, view));
     Ok(found)
@@ -263,6 +240,10 @@ fn show(
     let targets = addresses.unique().map(|address| {
         let drift = drifts.get(&address);
         TargetProgress {
+            is_machine: spec.resource(&address).is_none(),
+            step: drift
+                .zip(view)
+                .and_then(|(drift, view)| steps::step_of(drift, view)),
             waits_for: drift.map(|drift| drift.why.clone()),
             is_queued: drift
                 .zip(view)

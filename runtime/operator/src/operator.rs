@@ -60,7 +60,11 @@ pub trait Progress: Send + Sync {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TargetProgress {
     pub address: Address,
-    /// Its difference to the revision. None if it is up to date.
+    /// False for a resource, such as a network.
+    pub is_machine: bool,
+    /// What Kit does with it now, such as `draining`. None without an open operation.
+    pub step: Option<&'static str>,
+    /// What it waits for. None if it is up to date.
     pub waits_for: Option<String>,
     /// True if it only waits for its turn.
     pub is_queued: bool,

@@ -257,17 +257,20 @@ impl Operator {
 
 /// Returns the targets of a cluster without a Swarm.
 fn first_targets(spec: &Spec, inventory: &Inventory) -> Vec<TargetProgress> {
+    let work = inventory.busy.values().next().map(ToString::to_string);
     let target = |address: Address| {
         let is_first = spec.seed().is_some_and(|seed| seed.address == address);
         let waits_for = match inventory.resource(&address) {
             Some(resource) if resource.ready => None,
-            _ if is_first => Some("starts the Swarm"),
+            _ if is_first => Some(work.as_deref().unwrap_or("it initializes the Swarm")),
             _ if spec.contains(&address) => Some("waits for the first manager"),
             _ => Some("is being created"),
         };
         TargetProgress {
             waits_for: waits_for.map(str::to_owned),
             is_queued: !is_first,
+            is_machine: spec.contains(&address),
+            step: is_first.then_some("starting"),
             address,
         }
     };

@@ -55,7 +55,7 @@ pub struct ConditionGroup {
 }
 
 /// The number of members or networks that are listed for one cause.
-pub(super) const MAX_NAMES: usize = 5;
+pub(crate) const MAX_NAMES: usize = 5;
 
 impl ConditionReport {
     /// Describes a condition of the planner. `address` is none for the whole cluster.
@@ -179,7 +179,7 @@ fn group(all: &[&ConditionReport]) -> ConditionGroup {
 }
 
 /// Joins names with commas: the first `max`, and the number of the others. None without names.
-pub(super) fn list(mut names: impl Iterator<Item: Display>, max: usize) -> Option<String> {
+pub(crate) fn list(mut names: impl Iterator<Item: Display>, max: usize) -> Option<String> {
     let listed = names.by_ref().take(max).join(", ");
     match names.count() {
         0 => (!listed.is_empty()).then_some(listed),
