@@ -20,3 +20,4 @@ pub(crate) mod status;
 pub(crate) mod suggestions;
 pub(crate) mod timeline;
 pub(crate) mod timestamp;
+pub(crate) mod wrap;

@@ -15,6 +15,7 @@ use crate::output::color::{GREEN, RED, YELLOW, paint};
 use crate::output::formats::json_line;
 use crate::output::printable::printable_line;
 use crate::output::suggestions::Suggestions;
+use crate::output::wrap::fitted;
 use crate::{Console, Failure};
 
 /// Lines of one kind that are printed. JSON has all.
@@ -30,7 +31,7 @@ pub(crate) fn write(
     let out = console.out();
     write_heading(plan, out)?;
     for warning in &plan.warnings {
-        writeln!(out, "Warning: {}", printable_line(warning))?;
+        write_sentence(out, &format!("Warning: {warning}"))?;
     }
     write_missing_moves(&plan.missing_moves, out)?;
     if let Some(refused) = &plan.refused {
@@ -73,8 +74,14 @@ pub(crate) fn write(
         return Ok(());
     }
     writeln!(out, "Plan: {}", counts(&plan.changes))?;
-    write_list(out, &plan.changes, |change| change_line(change, color))?;
+    write_list(out, &plan.changes, |change| {
+        fitted(&change_line(change, color), std::io::stdout())
+    })?;
     write_forecast(plan, &suggestions, out)
+}
+
+fn write_sentence(out: &mut impl Write, text: &str) -> std::io::Result<()> {
+    writeln!(out, "{}", fitted(&printable_line(text), std::io::stdout()))
 }
 
 fn describe_cost(CostForecast { before, after }: &CostForecast) -> String {
@@ -157,7 +164,7 @@ fn write_values(
     if plan.base.as_ref() != Some(&plan.revision) {
         for (secret, receivers) in kit_operator::secret_receivers(&compiled.graph) {
             let line = format!("Secret {secret} goes to: {}", receivers.join(", "));
-            writeln!(out, "{}", printable_line(&line))?;
+            write_sentence(out, &line)?;
         }
         let files = compiled.stored_files().join(", ");
         if !files.is_empty() {
@@ -207,7 +214,7 @@ fn write_forecast(
         .iter()
         .filter(|cause| cause.action_required || !plan.formed)
     {
-        writeln!(out, "{}", printable_line(&cause.text))?;
+        write_sentence(out, &cause.text)?;
         for command in &cause.commands {
             writeln!(
                 out,
@@ -240,7 +247,7 @@ pub(crate) fn write_review(review: &Review, out: &mut impl Write) -> Result<(), 
         }
     }
     for line in lines {
-        writeln!(out, "{}", printable_line(&line))?;
+        write_sentence(out, &line)?;
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 
 use self::board::Board;
 use crate::output::printable::printable_line;
+use crate::output::wrap::fitted;
 use crate::{Failure, interrupt};
 
 /// Interval at which a log shows a long copy.
@@ -56,7 +57,11 @@ impl<W: Write> Write for AboveProgress<W> {
 
 /// Prints a line on standard error. An error of that stream has nowhere to be reported.
 pub(crate) fn write_line(text: &str) {
-    let _ = writeln!(AboveProgress(io::stderr()), "{}", printable_line(text));
+    let _ = writeln!(AboveProgress(io::stderr()), "{}", for_display(text));
+}
+
+fn for_display(line: &str) -> String {
+    fitted(&printable_line(line), io::stderr())
 }
 
 /// Says that an answer is slow, at most once a minute.
@@ -103,7 +108,7 @@ impl ProgressDisplay {
     pub(crate) fn activity(&self, text: &str) {
         let mut logged_at = self.logged_at.lock();
         match &self.bar {
-            Some(bar) => bar.set_message(printable_line(&self.moves.in_text(text)).into_owned()),
+            Some(bar) => bar.set_message(for_display(&self.moves.in_text(text))),
             None if logged_at.elapsed() >= LOG_EVERY => {
                 *logged_at = Instant::now();
                 self.step(text);
@@ -157,6 +162,6 @@ impl Progress for ProgressDisplay {
             return;
         };
         let lines = board.live_lines(&self.moves, now);
-        bar.set_message(lines.iter().map(|line| printable_line(line)).join("\n"));
+        bar.set_message(lines.iter().map(|line| for_display(line)).join("\n"));
     }
 }

@@ -8,6 +8,7 @@ use kit_operator::{Report, Row};
 
 use crate::output::color::{YELLOW, paint};
 use crate::output::printable::printable_line;
+use crate::output::wrap::wrapped;
 use crate::{Console, Failure};
 
 /// Commands that are printed for one cause.
@@ -30,7 +31,7 @@ pub(crate) fn write(report: &Report, all: bool, console: &mut Console) -> Result
         let text = printable_line(&suggestions.in_text(text)).into_owned();
         // Programs get one line for each statement, and a command must work when it is pasted.
         match is_terminal && !text.starts_with("  Run: ") {
-            true => writeln!(out, "{}", wrapped(&text)),
+            true => writeln!(out, "{}", wrapped(&text, WIDTH)),
             false => writeln!(out, "{text}"),
         }
     };
@@ -137,16 +138,6 @@ pub(crate) fn write(report: &Report, all: bool, console: &mut Console) -> Result
         }
     }
     Ok(())
-}
-
-/// Breaks a text between words.
-fn wrapped(text: &str) -> String {
-    let options = textwrap::Options::new(WIDTH)
-        .subsequent_indent("  ")
-        .word_separator(textwrap::WordSeparator::AsciiSpace)
-        .word_splitter(textwrap::WordSplitter::NoHyphenation)
-        .break_words(false);
-    textwrap::fill(text, options)
 }
 
 /// Prints the nodes. Unless `all`, the last columns are left out until the table fits.
