@@ -6,7 +6,7 @@ use kit_model::Kitc;
 
 use crate::{Console, Failure};
 
-/// Prompts for confirmation unless `yes` is set. Fails if the answer is not `yes`.
+/// Prompts for confirmation unless `yes` is set. Fails if the answer is `no` or empty.
 pub(crate) fn confirm(console: &mut Console, question: &str, yes: bool) -> Result<(), Failure> {
     // The plan appears before the work begins, also without a prompt.
     console.flush()?;
@@ -14,11 +14,14 @@ pub(crate) fn confirm(console: &mut Console, question: &str, yes: bool) -> Resul
         return Ok(());
     }
     let help = "add --yes to skip the prompt";
-    let answer = prompt(console, question, "`yes`", help)?;
-    if answer.trim() == "yes" {
-        Ok(())
-    } else {
-        Err(refused("not confirmed; nothing was changed"))
+    loop {
+        let answer = prompt(console, question, "`yes`", help)?;
+        match answer.trim().to_lowercase().as_str() {
+            "y" | "yes" => return Ok(()),
+            "" | "n" | "no" => return Err(refused("not confirmed; nothing was changed")),
+            // A typo must not cost a plan, which may take a minute.
+            _ => {}
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod conventions;
 mod identity;
+mod messages;
 mod watch;
 
 use std::io::{BufRead as _, BufReader};
