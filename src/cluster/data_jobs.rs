@@ -77,7 +77,9 @@ impl<'a> DataJobs<'a> {
         }
         let display = ProgressDisplay::new(&self.layout.spec.moves);
         let show = |text: String| display.activity(&format!("{member}: {text}"));
-        let outcome = crate::interrupt::or_fail(exchange(&self.logins[member], job, &show)).await?;
+        let outcome =
+            crate::interrupt::or_fail_with_children(exchange(&self.logins[member], job, &show))
+                .await?;
         Ok(outcome
             .unwrap_or_else(|error| failed(format!("the job has ended without a result: {error}"))))
     }

@@ -89,7 +89,7 @@ impl Upgrade {
         for installation in installations {
             let (member, sha256) = (installation.member, installation.program.sha256());
             let install = operator.install_kitc(member, &installation.path, sha256);
-            let installed = interrupt::or_fail(install).await?;
+            let installed = interrupt::or_fail_with_children(install).await?;
             installed.map_err(|why| not_upgraded(member, why))?;
             writeln!(console.out(), "{member}: upgraded")?;
             console.flush()?;

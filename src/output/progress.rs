@@ -122,7 +122,7 @@ impl ProgressDisplay {
         moves: &Moves,
         work: impl AsyncFnOnce(&Self) -> Result<T, OperatorError>,
     ) -> Result<T, Failure> {
-        Ok(interrupt::or_fail(work(&Self::new(moves))).await??)
+        Ok(interrupt::or_fail_with_children(work(&Self::new(moves))).await??)
     }
 }
 
