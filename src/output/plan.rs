@@ -259,6 +259,7 @@ const fn sign_of(change: ChangeKind) -> (&'static str, &'static str, &'static st
         ChangeKind::Adopt => ("=", "adopt", GREEN),
         ChangeKind::Update => ("~", "update in place", YELLOW),
         ChangeKind::Replace => ("-/+", "replace", YELLOW),
+        ChangeKind::Restart => ("~", "restart", YELLOW),
         ChangeKind::Delete => ("-", "delete", RED),
     }
 }
@@ -269,6 +270,7 @@ pub(crate) fn counts<'c>(changes: impl IntoIterator<Item = &'c PlannedChange> + 
         ChangeKind::Create,
         ChangeKind::Adopt,
         ChangeKind::Update,
+        ChangeKind::Restart,
         ChangeKind::Replace,
         ChangeKind::Delete,
     ];

@@ -423,7 +423,12 @@ impl Operator {
         let uid = ClusterUid::from("00000000-0000-0000-0000-000000000000");
         let machines = changes
             .iter()
-            .filter(|change| matches!(change.change, ChangeKind::Create | ChangeKind::Replace))
+            .filter(|change| {
+                matches!(
+                    change.change,
+                    ChangeKind::Create | ChangeKind::Replace | ChangeKind::Restart
+                )
+            })
             .map(|change| &change.address)
             // Members of a group usually have the same configuration.
             .unique_by(|&address| (address.group(), spec.content_of(address)))

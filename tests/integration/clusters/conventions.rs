@@ -52,7 +52,7 @@ fn with_option(line: &str, option: &str) -> String {
     words.join(" ")
 }
 
-fn empty_directory() -> Cluster {
+pub(super) fn empty_directory() -> Cluster {
     Cluster {
         directory: tempfile::tempdir().expect("a directory"),
         controllers: Vec::new(),

@@ -24,3 +24,25 @@ fn prompt_accepts_y_and_asks_again_after_a_typo() {
         assert_eq!(output.status.code(), Some(exit), "{printed}");
     }
 }
+
+#[test]
+fn new_setup_of_a_host_is_a_restart() {
+    let printed = diff_of_hosts(|file| file.replace("true", "false"));
+    assert!(printed.contains(": 1 to restart"), "{printed}");
+}
+
+/// Returns the output of `kitc diff` for an edit of a cluster with one host.
+fn diff_of_hosts(edit: impl Fn(&str) -> String) -> String {
+    let old = r#"use std/ssh
+use std/swarm
+cluster { name = "shop", provider = ssh.Provider {} }
+group managers: swarm.Manager {
+  machine = ssh.Machine { setup = sh"""true""" }
+  member m1 { ip = 192.168.0.11 }
+}
+"#;
+    let directory = super::conventions::empty_directory();
+    std::fs::write(directory.path("old.kit"), old).expect("written");
+    std::fs::write(directory.path("new.kit"), edit(old)).expect("written");
+    directory.ok(&["diff", "old.kit", "new.kit"])
+}

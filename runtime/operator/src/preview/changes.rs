@@ -40,6 +40,8 @@ pub enum ChangeKind {
     Update,
     /// It gets a new machine and keeps its name, IP address and volume.
     Replace,
+    /// Docker stops on its host, and starts again after the setup.
+    Restart,
     /// The revision no longer contains it.
     Delete,
 }
@@ -133,7 +135,10 @@ pub(super) fn changes(
                 .new_machine(&member, inventory, &pinned, &keeps)
                 .or_else(|| Some((Replace, pending_order(address, &member, state?, &keeps)?)))
                 .or_else(|| Some((Update, comparison.update(inventory.wording())?)));
-            changes.extend(change.map(|(change, why)| planned(address, change, why)));
+            changes.extend(change.map(|(change, why)| match change {
+                Replace if inventory.self_reported => planned(address, ChangeKind::Restart, why),
+                _ => planned(address, change, why),
+            }));
         }
     }
     for (address, member) in observed {
