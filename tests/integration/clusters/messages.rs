@@ -46,3 +46,19 @@ group managers: swarm.Manager {
     std::fs::write(directory.path("new.kit"), edit(old)).expect("written");
     directory.ok(&["diff", "old.kit", "new.kit"])
 }
+
+#[test]
+fn new_group_lists_only_the_values_of_the_file() {
+    let group = r#"param user: string = "admin"
+group workers: swarm.Worker {
+  machine = ssh.Machine { user = user }
+  member w1 { ip = 192.168.0.21 }
+}
+"#;
+    let printed = diff_of_hosts(|file| format!("{file}{group}"));
+    assert!(printed.contains("workers.machine.user"), "{printed}");
+    assert!(
+        !printed.contains("workers.grace") && !printed.contains("workers.labels"),
+        "{printed}"
+    );
+}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kit_graph::{Graph, Value};
+use kit_graph::{Graph, Origin, OriginKind, Value};
 use kit_provider::Revision;
 use serde::Serialize;
 
@@ -25,8 +25,14 @@ pub fn changed_values(before: &Revision, after: &Revision) -> Vec<ChangedValue> 
     let (Ok(before), Ok(after)) = (&before.graph(), &after.graph()) else {
         return Vec::new();
     };
-    let [old, new] =
-        [before, after].map(|graph| leaves(&graph.clone().at_current_addresses(&moves)));
+    let [old, new] = [before, after].map(|graph| graph.clone().at_current_addresses(&moves));
+    let [old, new] = [(&old, &new), (&new, &old)].map(|(own, other)| {
+        let mut values = leaves(own);
+        for address in defaults_of_own_groups(own, other) {
+            values.remove(&address);
+        }
+        values
+    });
     // Only an empty map is a leaf: with its first entry, it is not gone.
     let is_shown_by_entries = |value: &ChangedValue| match (&value.before, &value.after) {
         (Some(Value::Map(_)), None) | (None, Some(Value::Map(_))) => {
@@ -53,6 +59,24 @@ pub fn changed_values(before: &Revision, after: &Revision) -> Vec<ChangedValue> 
         }
     });
     values.chain(secrets).collect()
+}
+
+/// Returns the addresses of the standard library's defaults in the groups that `other` lacks. The
+/// default of a parameter or of a module may be any script, so a plan shows it.
+fn defaults_of_own_groups(graph: &Graph, other: &Graph) -> Vec<String> {
+    let is_standard = |origin: &Origin| {
+        origin.kind == OriginKind::Default
+            && origin.file.starts_with("std/")
+            && !origin.file.contains('.')
+    };
+    graph
+        .groups
+        .iter()
+        .filter(|group| other.groups.iter().all(|it| it.name != group.name))
+        .flat_map(|group| graph.explain(&group.name))
+        .filter(|value| value.origin.iter().any(is_standard))
+        .map(|value| value.address)
+        .collect()
 }
 
 /// Returns the addresses of the values that have a secret, by the secret's name.
