@@ -480,7 +480,9 @@ impl Apply {
             revision,
             consent: Consent::default(),
             last_known: compiled.committed_revision().cloned(),
-            has_changes: !planned.is_empty() || planned.base.as_ref() != Some(&planned.revision),
+            has_changes: (!planned.is_empty()
+                && (!planned.only_waits || self.consent.allow_outage))
+                || planned.base.as_ref() != Some(&planned.revision),
             // A service may start this command again and again, with a file that gets old.
             is_stale: self.watch
                 && self.consent.yes
@@ -774,7 +776,7 @@ struct ConfirmedChange<'a> {
     consent: Consent,
     /// The last revision that this command knew, also of a destroyed cluster.
     last_known: Option<RevisionId>,
-    /// False if the cluster is already up to date with `revision`.
+    /// False if the cluster is up to date with `revision`, or gets there without this command.
     has_changes: bool,
     /// True if the file may lack the committed changes, and is not committed.
     is_stale: bool,

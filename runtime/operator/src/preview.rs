@@ -67,6 +67,9 @@ pub struct DryRun {
     /// Settings at the provider that differ from the revision. `changes` describes each.
     #[serde(skip)]
     pub differences: Vec<Difference>,
+    /// True if the revision is committed, and the controllers make all changes without the operator.
+    #[serde(skip)]
+    pub only_waits: bool,
     /// First steps.
     pub steps: Vec<PlannedStep>,
     /// Why changes are pending.
@@ -95,6 +98,16 @@ pub struct PlannedStep {
 impl DryRun {
     /// Returns the changes from `committed` to `new`, without steps.
     fn new(new: &Spec, committed: Option<(&ClusterState, &Spec)>, inventory: &Inventory) -> Self {
+        Self::with_history(new, committed, inventory, &[])
+    }
+
+    /// Like [`Self::new`], with the revisions from which machines may come.
+    fn with_history(
+        new: &Spec,
+        committed: Option<(&ClusterState, &Spec)>,
+        inventory: &Inventory,
+        history: &[&Spec],
+    ) -> Self {
         let (state, committed) = committed.unzip();
         Self {
             cluster: new.cluster.clone(),
@@ -109,7 +122,8 @@ impl DryRun {
             moves: committed.map_or_else(Vec::new, |old| kit_planner::moves_between(old, new)),
             missing_moves: committed
                 .map_or_else(Vec::new, |old| kit_planner::missing_moves(old, new)),
-            changes: changes(new, committed, inventory, state),
+            changes: changes(new, committed, inventory, state, history),
+            only_waits: false,
             differences: Vec::new(),
             steps: Vec::new(),
             conditions: Vec::new(),
@@ -293,6 +307,14 @@ impl Operator {
                 under_way: false,
             });
         }
+        plan.only_waits = committed.revision == after.revision
+            && repair.is_none()
+            && options.is_empty()
+            && plan.differences.is_empty()
+            && plan
+                .changes
+                .iter()
+                .all(|it| after.resource(&it.address).is_none());
         let of_network = self.network_warnings(&view, committed, &new.spec).await;
         let of_provider = self.provider().warnings(&new.spec, Some(committed)).await;
         plan.warnings.extend(chain!(
@@ -338,12 +360,14 @@ impl Operator {
                     .extend(self.provider().warnings(spec, None).await);
                 plan.add_cost(self, None, spec).await;
             }
+            let of_controllers = plan.changes.clone();
             let checks = async {
                 self.check_machines(spec, &plan.changes).await?;
                 self.plan_hosts(spec, &mut plan.changes).await
             };
             match checks.await {
                 Ok((warnings, reinstalled)) => {
+                    plan.only_waits &= plan.changes == of_controllers;
                     plan.warnings.extend(warnings);
                     // The operator's login works, so this change restores the access of the managers.
                     plan.conditions
@@ -455,8 +479,17 @@ impl Operator {
         new: &Arc<Spec>,
     ) -> Result<DryRun> {
         let (inventory, swarm) = (view.require_inventory()?, view.require_swarm()?);
+        let history = state
+            .revisions()
+            .filter_map(|id| Some(view.specs.get(id)?.as_ref()))
+            .collect_vec();
         let changes_under = |next: &ClusterState| {
-            DryRun::new(&new.scaled(next), Some((state, committed)), inventory)
+            DryRun::with_history(
+                &new.scaled(next),
+                Some((state, committed)),
+                inventory,
+                &history,
+            )
         };
         let accepted = async {
             let next = state_after_commit(state, committed, new)?;

@@ -62,3 +62,21 @@ group workers: swarm.Worker {
         "{printed}"
     );
 }
+
+#[test]
+fn repeated_apply_keeps_its_reason_and_only_waits() {
+    let cluster = Cluster::applied();
+    let apply = ["apply", FILE, "--set", "machine_type=medium"];
+    cluster.ok(&[&apply[..], &["--no-wait", "--yes"]].concat());
+    let again = cluster.run(&apply);
+    let [plan, progress] = [&again.stdout, &again.stderr].map(|it| String::from_utf8_lossy(it));
+    assert!(again.status.success(), "{progress}");
+    assert!(plan.contains("type small -> medium"), "{plan}");
+    for part in [
+        "4 of 4 machines up to date",
+        ": starting took ",
+        ": queued: ",
+    ] {
+        assert!(progress.contains(part), "{part}: {progress}");
+    }
+}

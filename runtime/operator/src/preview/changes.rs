@@ -47,12 +47,13 @@ pub enum ChangeKind {
 }
 
 /// Returns the changes that `spec` makes, in order of address. `committed` is the revision that it
-/// replaces.
+/// replaces, and `history` has earlier ones, the newest first.
 pub(super) fn changes(
     spec: &Spec,
     committed: Option<&Spec>,
     inventory: &Inventory,
     state: Option<&ClusterState>,
+    history: &[&Spec],
 ) -> Vec<PlannedChange> {
     let planned = |address: &Address, change, why| PlannedChange {
         address: address.clone(),
@@ -132,7 +133,7 @@ pub(super) fn changes(
                 address,
             };
             let change = comparison
-                .new_machine(&member, inventory, &pinned, &keeps)
+                .new_machine(&member, inventory, &pinned, &keeps, history)
                 .or_else(|| Some((Replace, pending_order(address, &member, state?, &keeps)?)))
                 .or_else(|| Some((Update, comparison.update(inventory.wording())?)));
             changes.extend(change.map(|(change, why)| match change {
@@ -220,6 +221,7 @@ impl Comparison<'_> {
         inventory: &Inventory,
         pinned: &BTreeSet<IpAddr>,
         keeps: &str,
+        history: &[&Spec],
     ) -> Option<(ChangeKind, String)> {
         let Self {
             before,
@@ -260,8 +262,16 @@ impl Comparison<'_> {
             (Some(surplus), Some(survivor)) if !spec.members.contains_key(address) => {
                 format!("delete machine {}, and keep {}", surplus.id, survivor.id)
             }
-            (Some(_), _) => {
-                let differs = self.machine_changes();
+            (Some(machine), _) => {
+                // During an update, the machine is older than the committed revision.
+                let mut known = history.iter().copied();
+                let origin =
+                    known.find(|it| it.content_of(address) == Some(&machine.ownership.content));
+                let differs = Comparison {
+                    before: origin.unwrap_or(before),
+                    ..self
+                }
+                .machine_changes();
                 match is_host {
                     true => format!("stop Docker, run `setup` and start Docker again: {differs}"),
                     false if group.max_surge.of(group.count) > 0 => {
