@@ -535,7 +535,8 @@ impl Operator {
             _ => true,
         });
         let mut planned = changes_under(&next).with_plan(plan, view.wording);
-        if !unknown_versions.is_empty() {
+        // Once the cluster has this format, a change asks nothing new of a manager.
+        if !unknown_versions.is_empty() && state.format < kit_model::STATE_FORMAT {
             let managers = unknown_versions.iter().join(", ");
             planned.warnings.push(format!(
                 "this change needs a recent kitc on all managers, and the version on \
