@@ -11,12 +11,15 @@ use kit_operator::{Operator, Report, Route};
 use kit_provider::Transport as _;
 use kit_system::codes;
 use kit_system::machine_program::{Architecture, MachineProgram};
+use kit_system::own_program::KITC;
 use kit_system::process::RootCommand;
 use semver::Version;
 
 use crate::cluster::AnyCluster;
 use crate::output::confirm;
 use crate::{Console, Exit, Failure, interrupt};
+
+const INSTALLED: &str = "this kitc is already installed";
 
 /// Install this version of kitc on all managers and hosts, one at a time
 #[derive(Args)]
@@ -71,7 +74,12 @@ impl Upgrade {
                 )?;
             }
         }
-        let (installations, unreachable) = prepare(&operator, &managers).await?;
+        let (mut installations, unreachable) = prepare(&operator, &managers).await?;
+        // Otherwise each new controller must prove itself before the next manager gets one.
+        if installations.iter().all(|it| it.is_installed) && report.controller_down.is_none() {
+            let members = installations.drain(..).map(|it| it.member).join(", ");
+            writeln!(console.out(), "{members}: {INSTALLED}")?;
+        }
         for first in installations.iter().unique_by(|it| it.program.sha256()) {
             let same = installations
                 .iter()
@@ -85,13 +93,16 @@ impl Upgrade {
                 same.map(|it| it.member).join(", ")
             )?;
         }
-        confirm::confirm(console, "Continue?", self.yes)?;
+        confirm::confirm(console, "Continue?", self.yes || installations.is_empty())?;
         for installation in installations {
             let (member, sha256) = (installation.member, installation.program.sha256());
             let install = operator.install_kitc(member, &installation.path, sha256);
             let installed = interrupt::or_fail_with_children(install).await?;
             installed.map_err(|why| not_upgraded(member, why))?;
-            writeln!(console.out(), "{member}: upgraded")?;
+            match installation.is_installed {
+                true => writeln!(console.out(), "{member}: {INSTALLED}")?,
+                false => writeln!(console.out(), "{member}: upgraded")?,
+            }
             console.flush()?;
         }
         if let Some(failure) = unreachable {
@@ -114,6 +125,8 @@ struct Installation<'a> {
     architecture: Architecture,
     program: MachineProgram,
     path: PathBuf,
+    /// True if the machine has exactly this program.
+    is_installed: bool,
 }
 
 /// Gets the program for each of `members`, so that a missing one changes nothing. Skips members
@@ -135,7 +148,12 @@ async fn prepare<'a>(
         };
         let program =
             MachineProgram::find(&architecture).map_err(|why| not_upgraded(member, why))?;
+        let hash = operator
+            .run(member, RootCommand::new(&["sha256sum", KITC]))
+            .await;
         installations.push(Installation {
+            is_installed: String::from_utf8_lossy(&hash.unwrap_or_default())
+                .contains(program.sha256()),
             member,
             architecture,
             path: program.path().map_err(|why| not_upgraded(member, why))?,
