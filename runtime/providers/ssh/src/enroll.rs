@@ -562,7 +562,7 @@ impl SshProvider {
                         "{address}: it has no access any more, but Kit's files and keys may still be on it: {why}"
                     )
                 }
-                _ => format!("{address}: Kit is removed from {ip}; Docker's data is kept"),
+                _ => format!("{address}: Kit is removed from {ip}; Docker's data and kitc stay"),
             });
         }
         self.publish(&list, &reports).await

@@ -76,6 +76,9 @@ impl Candidate {
             None if self.has_lost_state() => {
                 format!("set up host {ip} again: it has lost its state, and joins as a new node")
             }
+            None if self.has_docker() && self.has_setup => {
+                format!("set up host {ip}: install kitc, run `setup`, join the Swarm")
+            }
             None if self.has_docker() => format!("set up host {ip}: install kitc, join the Swarm"),
             None if self.has_setup => format!(
                 "set up host {ip}: install kitc, run `setup`, install Docker if it is still missing, join the Swarm"
