@@ -86,7 +86,7 @@ impl Destroy {
             destroyed.kept.len()
         );
         writeln!(console.out(), "{summary}")?;
-        for kept in &destroyed.kept {
+        for kept in destroyed.kept.iter().filter(|_| !operator.has_hosts()) {
             writeln!(console.out(), "  kept {}", printable(kept.as_str()))?;
         }
         Ok(Exit::Success)
@@ -119,7 +119,10 @@ fn write(
     let machines = planned
         .machines
         .iter()
-        .map(|(address, id)| format!("- {address:<16} machine {id}"));
+        .map(|(address, id)| match operator.has_hosts() {
+            true => format!("- {address:<16} stop Docker"),
+            false => format!("- {address:<16} machine {id}"),
+        });
     let resources = planned
         .resources
         .iter()
@@ -146,8 +149,10 @@ fn write(
         )
     });
     let kept = planned.kept.iter();
-    let kept =
-        kept.map(|(address, id)| format!("  {address:<16} volume {id}{} is kept", retired(id)));
+    let kept = kept.map(|(address, id)| match operator.has_hosts() {
+        true => format!("  {address:<16} Docker's data is kept"),
+        false => format!("  {address:<16} volume {id}{} is kept", retired(id)),
+    });
     for line in removed.chain(resources).chain(kept).chain(machines) {
         writeln!(out, "  {}", printable(&line))?;
     }

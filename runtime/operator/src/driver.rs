@@ -190,6 +190,9 @@ impl<'a> Driver<'a> {
         match describe_failure(&outcome) {
             Some(failure) => {
                 request += &format!(": {failure}");
+                if matches!(outcome, Outcome::Unknown(_)) {
+                    request += "; Kit checks the result";
+                }
                 self.progress.step(&request);
             }
             None => self.done.push(step.clone()),

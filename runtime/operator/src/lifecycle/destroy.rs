@@ -170,12 +170,14 @@ impl Operator {
         volumes: &BTreeSet<VolumeId>,
         progress: &dyn Progress,
     ) -> Result<Destroyed> {
-        let (uid, _) = self.check_destruction(spec, volumes).await?;
+        let (uid, inventory) = self.check_destruction(spec, volumes).await?;
         let mut driver = Driver::new(self, &uid, spec, TIME_LIMIT, progress);
         driver.stop_healing().await?;
         driver.poller = self.poller(TIME_LIMIT);
         driver.tear_down().await?;
-        driver.remove_volumes(volumes).await
+        // The last listing has proved their end, also if a request got no answer.
+        let machines = inventory.live_machines().count();
+        driver.remove_volumes(volumes, machines).await
     }
 }
 

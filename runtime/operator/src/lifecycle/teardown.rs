@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use itertools::Itertools as _;
 use kit_model::{Address, ClusterState, Inventory, Kitc, LeaseState, Machine, Spec, VolumeId};
 use kit_planner::TeardownPlan;
 use kit_system::{OperatorError, codes};
@@ -173,8 +172,13 @@ impl Driver<'_> {
         }
     }
 
-    /// Deletes the `named` volumes, and releases the name of a cluster that keeps none.
-    pub(super) async fn remove_volumes(&self, named: &BTreeSet<VolumeId>) -> Result<Destroyed> {
+    /// Deletes the `named` volumes, and releases the name of a cluster that keeps none. `machines`
+    /// have ended before.
+    pub(super) async fn remove_volumes(
+        &self,
+        named: &BTreeSet<VolumeId>,
+        machines: usize,
+    ) -> Result<Destroyed> {
         let (operator, provider) = (self.operator, self.operator.provider());
         let (mut removed, mut kept) = (Vec::new(), Vec::new());
         let inventory = operator.list_complete(self.uid, self.spec).await?;
@@ -211,7 +215,7 @@ impl Driver<'_> {
                 .call_provider(provider.release_cluster(operator.cluster(), self.uid))
                 .await?;
         }
-        let machines = self.done.iter().unique_by(|step| &step.address).count();
+
         Ok(Destroyed {
             machines,
             removed,
