@@ -86,6 +86,9 @@ impl<'a> Live<'a> {
 impl<'a> State<'a> {
     fn of(begun: Instant, report: &'a Arc<Report>) -> Self {
         let mut rows = report.rows(true);
+        if report.has_hosts {
+            rows.iter_mut().for_each(Row::hide_ids);
+        }
         let left_out = rows.len().saturating_sub(MAX_ROWS);
         if left_out > 0 {
             rows.sort_by_key(|row| row.ready);

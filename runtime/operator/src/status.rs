@@ -44,6 +44,9 @@ pub struct Report {
     pub cluster: String,
     /// True if it has no real machines.
     pub simulated: bool,
+    /// True if its machines are hosts, whose IDs only Kit uses.
+    #[serde(skip)]
+    pub has_hosts: bool,
     /// Its health, from the fields below.
     pub health: Health,
     /// True if everything is ready and up to date, and no operation is open.
@@ -393,6 +396,7 @@ impl Operator {
         let mut report = Report {
             cluster: self.cluster().to_owned(),
             simulated: self.is_simulated(),
+            has_hosts: self.has_hosts(),
             converged,
             uid: view
                 .cluster_claim

@@ -106,6 +106,11 @@ fn disk_cell(members: &[&MemberReport]) -> String {
 }
 
 impl Row {
+    /// Empties the cells with IDs.
+    pub fn hide_ids(&mut self) {
+        (self.machine, self.volume) = (NONE.to_owned(), NONE.to_owned());
+    }
+
     fn empty() -> Self {
         let none = || NONE.to_owned();
         Self {
