@@ -1,7 +1,7 @@
 //! Data that the failure of a machine would delete or leave behind.
 
 use itertools::Itertools as _;
-use kit_model::{MEMBER_LABEL, ServiceMode, Spec, SwarmView};
+use kit_model::{ServiceMode, Spec, SwarmView};
 use kit_planner::{DataEffect, DataFate, data_at_risk};
 use serde::Serialize;
 
@@ -44,10 +44,12 @@ impl DataRisk {
                 "and starts empty on another node after a failure"
             }
         };
-        // The label has the member's first address.
-        let constraint = |member: &str| {
+        // Only data behind a label of the file can move to another member later.
+        let label = format!("data_{}", owner.replace(['-', '.'], "_"));
+        let tie_to = |member: &str| {
             format!(
-                "`constraints: [node.labels.{MEMBER_LABEL} == {member}]` under `deploy.placement`"
+                "give {member} `node = {{ labels = {{ {label} = \"true\" }} }}`, apply the file, and \
+                 add `constraints: [node.labels.{label} == true]` under `deploy.placement`"
             )
         };
         let service = swarm
@@ -65,14 +67,17 @@ impl DataRisk {
         let former = former
             .filter_map(|node| Some(swarm.node(node)?.address.as_ref()?.current(&spec.moves)))
             .join(", ");
-        let (any, own) = (constraint("GROUP.MEMBER"), constraint(address.as_str()));
+        let (any, own) = (
+            tie_to("that member"),
+            tie_to(address.current(&spec.moves).as_str()),
+        );
         let mut remedy = match fate {
             _ if *is_old_copy => "check if the service lacks something of that copy".to_owned(),
             DataFate::Deleted if spec.has_volume(address) => USE_A_VOLUME.to_owned(),
             DataFate::Deleted if *is_container => "move it to a member with a volume".to_owned(),
-            DataFate::Deleted => format!("move it to a member with a volume, and add {any}"),
-            _ if is_single && former.is_empty() => format!("add {own}"),
-            _ if is_single => format!("add {any}"),
+            DataFate::Deleted => format!("move it to a member with a volume, {any}"),
+            _ if is_single && former.is_empty() => own,
+            _ if is_single => any,
             _ => LABEL_ITS_MEMBERS.to_owned(),
         };
         if *fate != DataFate::Deleted && !former.is_empty() {
