@@ -79,6 +79,8 @@ pub struct Outcome {
     pub repository: Option<Repository>,
     /// The answer to [`Job::Measure`].
     pub bytes: Option<u64>,
+    /// True if a [`Job::List`] has failed because the repository does not exist.
+    pub lacks_repository: bool,
 }
 
 impl Outcome {
@@ -267,11 +269,10 @@ impl Member<'_> {
                 outcome.bytes = Some(crate::transfer::measure(&self.engine, &services).await?)
             }
             Job::List { from } => {
-                outcome.backups = self
-                    .open(&self.own_unless(from).await?, false)
-                    .await?
-                    .catalog
-                    .backups
+                let repository = self.own_unless(from).await?;
+                let store = self.open(&repository, false).await;
+                outcome.lacks_repository = matches!(store, Err(Error::NoRepository(_)));
+                outcome.backups = store?.catalog.backups;
             }
             Job::Restore {
                 service,

@@ -196,7 +196,17 @@ impl DataArgs {
                 .run(&jobs.layout.leader.clone(), &Job::List { from })
                 .await?;
             all.backups.extend(outcome.backups);
-            all.failures.extend(outcome.failures);
+            // The first backup creates the repository. The name of a former member may be a typo.
+            if outcome.lacks_repository && jobs.layout.spec.contains(member) {
+                all.notes.extend(
+                    outcome
+                        .failures
+                        .iter()
+                        .map(|why| format!("no backups: {why}")),
+                );
+            } else {
+                all.failures.extend(outcome.failures);
+            }
         }
         Ok(all)
     }
