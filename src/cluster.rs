@@ -1,5 +1,6 @@
 //! Options that select a cluster, and the connection to it.
 
+pub(crate) mod addresses;
 pub(crate) mod change;
 pub(crate) mod committed;
 pub(crate) mod compile;
@@ -725,14 +726,4 @@ pub(crate) struct DesiredRevision {
     pub(crate) graph: Graph,
     /// True if it is the last known committed revision, false if it comes from the file.
     pub(crate) is_committed: bool,
-}
-
-/// Returns the first address, which the runtime uses, for an argument of the command.
-pub(crate) async fn first_address(
-    operator: &Operator,
-    argument: &str,
-    console: &mut Console,
-) -> Address {
-    console.moves = operator.moves().await;
-    Address::new(console.moves.first(argument))
 }

@@ -14,6 +14,7 @@ use kit_system::{OperatorError, ResultExt as _};
 
 use crate::Failure;
 use crate::cluster::ClusterArgs;
+use crate::cluster::addresses::first_address_in;
 
 /// Machines of a cluster, with its last known revision.
 pub(crate) struct Hosts {
@@ -107,12 +108,11 @@ impl Hosts {
     ) -> Result<Self, Failure> {
         let spec = view.last_spec().cloned();
         let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
-        let moves = spec
-            .as_ref()
-            .map(|it| Arc::clone(&it.moves))
-            .unwrap_or_default();
-        let only = only.map(|address| moves.first(address));
-        let only = only.as_deref();
+        let only = match (&spec, only) {
+            (Ok(spec), Some(only)) => Some(first_address_in(spec, only)?),
+            _ => only.map(Address::new),
+        };
+        let only = only.as_ref().map(Address::as_str);
         let inventory = view.inventory.with_code(PROVIDER_SILENT)?;
         let mut shells = match operator.machines() {
             Some(machines) => machines.shells().await.with_code(PROVIDER_SILENT)?,

@@ -24,6 +24,7 @@ use kit_system::codes::{BASE_MOVED, DESTROYED};
 use serde_json::json;
 use tokio::time::sleep;
 
+use crate::cluster::addresses::first_address_in;
 use crate::cluster::change::{ConsentArgs, TIMEOUT};
 use crate::cluster::committed::{Committed, CompiledForCluster, RefreshArgs};
 use crate::cluster::data_moves::with_sizes;
@@ -211,7 +212,7 @@ impl Apply {
         }
         match &self.controller {
             Some(member) => {
-                let member = member.first(&revision.spec.moves);
+                let member = first_address_in(&revision.spec, member.as_str())?;
                 self.run_controller(&compiled.graph, &revision, member, listener)
                     .await?;
             }

@@ -5,8 +5,9 @@ use std::time::Duration;
 use clap::Args;
 use kit_model::Kitc;
 
+use crate::cluster::addresses::first_address;
 use crate::cluster::change::ConsentArgs;
-use crate::cluster::{ClusterOfCommand, first_address, notices};
+use crate::cluster::{ClusterOfCommand, notices};
 use crate::output::plan;
 use crate::output::progress::ProgressDisplay;
 use crate::{Console, Exit, Failure};
@@ -42,7 +43,7 @@ impl Drain {
     /// Orders the drain, and waits until the node's tasks run elsewhere.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.announced(console).await?;
-        let address = first_address(&operator, &self.address, console).await;
+        let address = first_address(&operator, &self.address, console).await?;
         let name = &self.address;
         if self.undo {
             operator.undo_drain(&address, self.timeout).await?;

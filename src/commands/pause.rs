@@ -3,7 +3,8 @@
 use clap::Args;
 use kit_model::{Address, Kitc};
 
-use crate::cluster::{ClusterOfCommand, first_address};
+use crate::cluster::ClusterOfCommand;
+use crate::cluster::addresses::first_address;
 use crate::{Console, Exit, Failure};
 
 /// Pause changes and repairs until `kitc resume`
@@ -30,7 +31,7 @@ impl Pause {
         let operator = self.cluster.announced(console).await?;
         let reason = self.reason.as_deref();
         let first = match &member {
-            Some(member) => Some(first_address(&operator, member.as_str(), console).await),
+            Some(member) => Some(first_address(&operator, member.as_str(), console).await?),
             None => None,
         };
         let changed = operator.pause(first.as_ref(), reason).await?;

@@ -7,6 +7,7 @@ use kit_model::{Address, Consent, Maintenance, RebootPolicy};
 use kit_operator::Order;
 
 use crate::cluster::ClusterOfCommand;
+use crate::cluster::addresses::first_address;
 use crate::cluster::change::ChangeArgs;
 use crate::{Console, Exit, Failure};
 
@@ -56,8 +57,10 @@ impl Reboot {
                 RebootPolicy::Always
             },
         });
-        console.moves = operator.moves().await;
-        let targets = Vec::from_iter(self.targets.iter().map(|it| it.first(&console.moves)));
+        let mut targets = Vec::new();
+        for target in &self.targets {
+            targets.push(first_address(&operator, target.as_str(), console).await?);
+        }
         let order = Order::Reboot(targets, work);
         if self.cancel {
             let changed = operator.order(&order, &Consent::default()).await?;

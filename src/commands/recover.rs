@@ -6,6 +6,7 @@ use clap::Args;
 use kit_model::{Address, Kitc};
 use kit_operator::{Recovered, Recovery, Route};
 
+use crate::cluster::addresses::first_address_in;
 use crate::cluster::{AnyCluster, notices};
 use crate::output::confirm;
 use crate::output::progress::ProgressDisplay;
@@ -53,7 +54,8 @@ impl Recover {
             force_new_cluster: self
                 .force_new_cluster
                 .as_ref()
-                .map(|member| member.first(&spec.moves)),
+                .map(|member| first_address_in(spec, member.as_str()))
+                .transpose()?,
             tunnel,
         };
         // The recovery checks this again, because the answer to the prompt may take long.

@@ -7,8 +7,9 @@ use kit_model::Address;
 use kit_operator::{Operator, Order};
 
 use self::volume::VolumeArgs;
+use crate::cluster::ClusterOfCommand;
+use crate::cluster::addresses::first_address;
 use crate::cluster::change::ChangeArgs;
-use crate::cluster::{ClusterOfCommand, first_address};
 use crate::output::confirm;
 use crate::{Console, Exit, Failure};
 
@@ -55,7 +56,7 @@ impl Replace {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.announced(console).await?;
         let (address, name) = (
-            first_address(&operator, &self.address, console).await,
+            first_address(&operator, &self.address, console).await?,
             &self.address,
         );
         if self.new_volume || self.rejoin {

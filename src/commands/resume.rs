@@ -4,6 +4,7 @@ use clap::Args;
 use itertools::Itertools as _;
 use kit_model::{Address, Kitc};
 
+use crate::cluster::addresses::first_address;
 use crate::cluster::{ClusterOfCommand, notices};
 use crate::{Console, Exit, Failure};
 
@@ -38,10 +39,15 @@ impl Resume {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.announced(console).await?;
         console.moves = operator.moves().await;
-        if let Some(member) = self.member.as_ref().filter(|_| !self.restored.is_empty()) {
-            let first = member.first(&console.moves);
+        let first = match &self.member {
+            Some(member) => Some(first_address(&operator, member.as_str(), console).await?),
+            None => None,
+        };
+        if let Some((member, first)) = self.member.as_ref().zip(first.as_ref())
+            && !self.restored.is_empty()
+        {
             let (changed, left) = operator
-                .confirm_restored(&first, &self.restored, None)
+                .confirm_restored(first, &self.restored, None)
                 .await?;
             console.print(&match left.is_empty() {
                 true => {
@@ -54,7 +60,7 @@ impl Resume {
             return Ok(Exit::Success);
         }
         let what = kit_planner::Resume {
-            address: self.member.map(|address| address.first(&console.moves)),
+            address: first,
             ..kit_planner::Resume::default()
         };
         let changed = operator.resume(None, &what).await?;

@@ -10,6 +10,7 @@ use kit_operator::SimulatedCloud;
 use kit_sim::CloudFault;
 
 use crate::cluster::ClusterArgs;
+use crate::cluster::addresses::check_full_address;
 use crate::output::printable::printable;
 use crate::{Console, Exit, Failure};
 
@@ -149,6 +150,7 @@ fn check_targets_exist(
         if text == LEADER || is_ip || known.contains(&address) {
             continue;
         }
+        check_full_address(text, known.into_iter())?;
         let why = format!("the simulated cloud has no machine {}", printable(text));
         return Err(
             Failure::new(kit_system::codes::SIM_REFUSED, why).with_help(format!(

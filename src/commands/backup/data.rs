@@ -10,6 +10,7 @@ use kit_system::codes;
 use serde_json::json;
 
 use crate::cluster::ClusterArgs;
+use crate::cluster::addresses::first_address_in;
 use crate::cluster::data_jobs::{DataJobs, describe, no_such_service};
 use crate::output::formats::{Format, write_json};
 use crate::output::printable::printable_line;
@@ -115,7 +116,11 @@ impl DataArgs {
         layout: &DataLayout,
     ) -> Result<BTreeMap<Address, BTreeSet<String>>, Failure> {
         if let Some(member) = &self.from {
-            return Ok([(member.first(&layout.spec.moves), BTreeSet::new())].into());
+            return Ok([(
+                first_address_in(&layout.spec, member.as_str())?,
+                BTreeSet::new(),
+            )]
+            .into());
         }
         let mut all = layout.homes.clone();
         all.extend(layout.lost.clone());

@@ -13,6 +13,7 @@ use kit_swarm::{Backup, ServiceDefinition};
 use kit_system::ResultExt as _;
 use kit_system::codes::{BAD_BACKUP, DATA_NOT_RESTORED, NO_SUCH_MEMBER};
 
+use crate::cluster::addresses::first_address_in;
 use crate::cluster::data_jobs::{DataJobs, describe, no_repository, no_such_service};
 use crate::cluster::{ClusterArgs, notices};
 use crate::input::Input;
@@ -173,9 +174,12 @@ impl DataArgs {
 
     /// Returns the data that a name selects. Only that of a member has a dot.
     fn resolve(&self, name: &str, layout: &DataLayout) -> Result<Wanted, Failure> {
+        if let Some(source) = &self.from {
+            first_address_in(&layout.spec, source.as_str())?;
+        }
         let member_of = |given: &Address| {
-            let member =
-                Some(given.first(&layout.spec.moves)).filter(|it| layout.spec.contains(it));
+            let member = Some(first_address_in(&layout.spec, given.as_str())?)
+                .filter(|it| layout.spec.contains(it));
             member.ok_or_else(|| {
                 Failure::new(
                     NO_SUCH_MEMBER,
@@ -224,6 +228,7 @@ impl DataArgs {
             .with_help("choose one of them with --on")
         })?;
         if members.is_empty() {
+            first_address_in(&layout.spec, name)?;
             return Err(no_such_service(name).with_help(format!(
                 "`{}` lists the services with data, and --on chooses another member",
                 Kitc::Status
@@ -495,7 +500,7 @@ impl Step {
                 console.print(&format!(
                     "{name} has other slots, so {shown} still takes no task. Restore those, \
                      and run `{}`",
-                    Kitc::ResumeRestored(shown.into(), name.into())
+                    Kitc::ResumeRestored(shown.as_str().into(), name.into())
                 ))?;
                 return console.flush();
             }

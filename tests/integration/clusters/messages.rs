@@ -80,3 +80,26 @@ fn repeated_apply_keeps_its_reason_and_only_waits() {
         assert!(progress.contains(part), "{part}: {progress}");
     }
 }
+
+#[test]
+fn short_name_of_a_member_gets_its_address() {
+    let cluster = Cluster::applied();
+    for command in [
+        "drain m3",
+        "pause m3",
+        "resume m3",
+        "reboot m3",
+        "replace m3",
+        "ssh managers-m3",
+        "simulate kill m3",
+        "recover --force-new-cluster m3",
+    ] {
+        let output = cluster.run(&Vec::from_iter(command.split(' ')));
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{command}: {printed}");
+        assert!(
+            printed.contains("write managers.m3"),
+            "{command}: {printed}"
+        );
+    }
+}
