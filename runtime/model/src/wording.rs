@@ -87,7 +87,7 @@ impl Condition {
             }
             Self::PromotedByHand { .. } => "Demote it on a manager",
             Self::ServiceHarmed(_) => &format!(
-                "The remaining machines stay. Go back with `{}`, or remove the cause and continue",
+                "The remaining machines stay. Undo a faulty revision with `{}`, or remove the cause and continue",
                 Kitc::Rollback
             ),
             Self::WaitingForRoom {
