@@ -50,6 +50,7 @@ struct State<'a> {
     revision: Option<String>,
     controller: Option<String>,
     quorum: Option<String>,
+    floating_ips: Vec<String>,
     causes: Vec<ConditionGroup>,
     unreachable_causes: &'a [String],
     warnings: &'a [String],
@@ -109,6 +110,11 @@ impl<'a> State<'a> {
             revision: report.revision_line(),
             controller: report.controller_line(),
             quorum: report.quorum.map(|quorum| quorum.to_string()),
+            floating_ips: report
+                .floating_ips
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
             causes: report.causes(),
             unreachable_causes: &report.connection_errors,
             warnings: &report.warnings,

@@ -102,6 +102,7 @@ fn cluster_of(report: &Report, out: &mut Exposition) {
     conditions_of(report, out);
     services_of(report, out);
     facts_of(report, out);
+    floating_ips_of(report, out);
     backups_of(report, out);
     out.gauge(
         "kit_failed_replacements",
@@ -266,6 +267,30 @@ fn backups_of(report: &Report, out: &mut Exposition) {
             &[("service", service), ("member", backup.member.as_str())],
             1,
         );
+    }
+}
+
+fn floating_ips_of(report: &Report, out: &mut Exposition) {
+    out.family(
+        "kit_floating_ip_holders",
+        GAUGE,
+        "Nodes that report a floating IP; 1 is right. Missing while that is not known.",
+    );
+    for floating in &report.floating_ips {
+        if floating.is_known || !floating.holders.is_empty() {
+            out.sample(&[("ip", &floating.ip.to_string())], floating.holders.len());
+        }
+    }
+    out.family(
+        "kit_floating_ip_holder",
+        GAUGE,
+        "A node that reports a floating IP; always 1.",
+    );
+    for floating in &report.floating_ips {
+        let ip = floating.ip.to_string();
+        for holder in &floating.holders {
+            out.sample(&[("ip", &ip), ("member", holder.as_str())], 1);
+        }
     }
 }
 

@@ -152,7 +152,7 @@ function show(answer) {
     const state = answer.state;
     document.body.className = tone(state);
     at("headline").textContent = clean(state.headline);
-    fill("facts", [state.quorum, state.controller, state.revision].filter(Boolean).map((text) => make("li", "", text)));
+    fill("facts", [state.quorum, state.controller, state.revision].concat(state.floating_ips).filter(Boolean).map((text) => make("li", "", text)));
     causes(answer);
     nodes(state);
     machines(state);

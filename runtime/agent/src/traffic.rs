@@ -11,8 +11,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use kit_join::{NodeAnswer, NodeRequest, PORT, ask_as_node};
-use kit_model::{Generation, MAX_PROBED_PORTS, Readiness, SwarmPort, TrafficOrder, TrafficReport};
+use kit_model::{
+    FloatingIp, Generation, MAX_PROBED_PORTS, Readiness, SwarmPort, TrafficOrder, TrafficReport,
+};
 use kit_system::{atomic_file, own_address};
+use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -37,7 +40,27 @@ const CONNECTIONS: usize = 3;
 const ANSWER_LASTS: Duration = Duration::from_secs(30);
 
 /// The readiness port while it is open, with the generation of the machine.
-type OpenPort = Option<(Generation, Readiness)>;
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct OpenPort(Generation, Readiness, #[serde(default)] Option<Vrrp>);
+
+/// The leader's last order for keepalived.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Vrrp {
+    ips: Vec<FloatingIp>,
+    /// See [`TrafficOrder::uses_legacy_vrrp`].
+    is_legacy: bool,
+}
+
+impl Vrrp {
+    /// Returns what an earlier version does with `readiness`.
+    fn legacy(readiness: Option<Readiness>) -> Self {
+        let ip = readiness.and_then(|it| it.floating_ip);
+        Self {
+            ips: Vec::from_iter(ip.map(FloatingIp::new)),
+            is_legacy: ip.is_some(),
+        }
+    }
+}
 
 /// State of this node between two reports.
 #[derive(Default)]
@@ -47,6 +70,9 @@ pub(crate) struct Traffic {
     own: Option<IpAddr>,
     leader: Option<IpAddr>,
     readiness: Option<Readiness>,
+    vrrp: Vrrp,
+    /// Interval of reports in the leader's last order.
+    report_every: Duration,
     /// Ports that the leader wants probed.
     probes: BTreeSet<u16>,
     port: ReadinessPort,
@@ -78,9 +104,10 @@ impl Traffic {
     /// out of its load balancers. Without a readable `file`, the readiness port waits for an order.
     pub(crate) fn resume(file: &Path) -> Self {
         let mut traffic = Self::default();
-        if let Ok(Some(Some((generation, readiness)))) =
-            atomic_file::read_json::<OpenPort>(file, 1024)
+        if let Ok(Some(Some(OpenPort(generation, readiness, vrrp)))) =
+            atomic_file::read_json(file, 4 << 10)
         {
+            traffic.vrrp = vrrp.unwrap_or_else(|| Vrrp::legacy(Some(readiness)));
             (traffic.generation, traffic.readiness) = (Some(generation), Some(readiness));
             traffic.port.set_wanted(Some(true));
         }
@@ -88,16 +115,18 @@ impl Traffic {
     }
 
     /// Returns what [`Self::resume`] reads from its file.
-    pub(crate) fn open_port(&self) -> OpenPort {
-        self.generation
-            .zip(self.readiness)
-            .filter(|_| self.port.is_open())
+    pub(crate) fn open_port(&self) -> Option<OpenPort> {
+        let port = OpenPort(self.generation?, self.readiness?, Some(self.vrrp.clone()));
+        self.port.is_open().then_some(port)
     }
 
     /// Returns what keepalived must do. None without a floating IP.
     pub(crate) fn floating_ip(&self) -> Option<floating_ip::Wanted> {
+        let first = self.vrrp.ips.first()?;
         Some(floating_ip::Wanted {
-            ip: self.readiness?.floating_ip?,
+            ips: self.vrrp.ips.clone(),
+            legacy_ip: self.vrrp.is_legacy.then_some(first.ip),
+            report_every: self.report_every.clamp(RETRY_EVERY, MAX_PAUSE),
             own: self.own?,
             serves: self.port.is_open(),
         })
@@ -158,6 +187,7 @@ impl Traffic {
                 generation: sender.generation,
                 serves: self.port.is_open(),
                 runs_keepalived: self.has_keepalived,
+                uses_legacy_vrrp: Some(self.vrrp.is_legacy),
                 is_withdrawn: self.port.is_withdrawn(self.readiness),
                 ports: answers.map(|(port, at)| (*port, at.is_some())).collect(),
             },
@@ -177,12 +207,16 @@ impl Traffic {
 
     fn accept(&mut self, manager: IpAddr, order: TrafficOrder) {
         if !order.is_group_removed {
-            // Only the leader knows that no machine still has the floating IP as its own address.
-            let known = self.readiness.and_then(|readiness| readiness.floating_ip);
             self.readiness = order.readiness;
-            if let Some(readiness) = self.readiness.as_mut().filter(|_| !order.is_from_leader) {
-                readiness.floating_ip = known;
-            }
+        }
+        // Only the leader knows that no machine still has a floating IP as its own address.
+        if order.is_from_leader && !order.is_group_removed {
+            let is_legacy = order.uses_legacy_vrrp.unwrap_or(self.vrrp.is_legacy);
+            self.vrrp = match order.floating_ips {
+                Some(ips) => Vrrp { ips, is_legacy },
+                None => Vrrp::legacy(order.readiness),
+            };
+            self.report_every = order.next_in;
         }
         if order.is_from_leader {
             self.port.set_wanted(order.serves);

@@ -201,7 +201,11 @@ impl Monitor {
             }
             NodeRequest::Traffic { group, report } => {
                 let readiness = settings.readiness.get(&group).copied();
-                let mut order = self.traffic.exchange(sender.node, report, readiness);
+                let ips = settings
+                    .floating_ips
+                    .get(&group)
+                    .map_or(&[][..], Vec::as_slice);
+                let mut order = self.traffic.exchange(sender.node, report, readiness, ips);
                 order.authorized_keys = Some(settings.authorized_keys.clone());
                 NodeAnswer::Traffic(order)
             }

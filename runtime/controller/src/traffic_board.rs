@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_model::{MAX_PROBED_PORTS, NodeId, Readiness, TrafficOrder, TrafficPlan, TrafficReport};
+use kit_model::{
+    FloatingIp, MAX_PROBED_PORTS, NodeId, Readiness, TrafficOrder, TrafficPlan, TrafficReport,
+};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -75,6 +77,7 @@ impl TrafficBoard {
         node: NodeId,
         mut report: TrafficReport,
         readiness: Option<Option<Readiness>>,
+        floating_ips: &[FloatingIp],
     ) -> TrafficOrder {
         let mut board = self.0.lock();
         let plan = board.plan.as_ref();
@@ -83,6 +86,8 @@ impl TrafficBoard {
             .filter(|plan| plan.probing.contains(&node))
             .map(|plan| plan.ports.clone());
         let crowded = TIME_PER_NODE * u32::try_from(board.reports.len()).unwrap_or(u32::MAX);
+        let is_free =
+            |it: &FloatingIp| plan.is_some_and(|plan| !plan.taken_ips.contains(&it.ip.into()));
         let mut order = TrafficOrder {
             authorized_keys: None,
             has_transfer: plan.is_some_and(|plan| plan.transferring.contains(&node)),
@@ -90,6 +95,8 @@ impl TrafficBoard {
             pulls: board.pulls_of(&node),
             readiness: readiness.flatten(),
             is_group_removed: readiness.is_none(),
+            floating_ips: Some(floating_ips.iter().copied().filter(is_free).collect()),
+            uses_legacy_vrrp: plan.and_then(|plan| plan.uses_legacy_vrrp.get(&node).copied()),
             serves,
             next_in: match (&probes, readiness) {
                 (Some(_), _) => PROBING_EVERY,
@@ -123,6 +130,7 @@ mod tests {
             serves: false,
             is_withdrawn: true,
             runs_keepalived: false,
+            uses_legacy_vrrp: None,
             ports: BTreeMap::new(),
         }
     }
@@ -134,7 +142,7 @@ mod tests {
             serves: [(node.clone(), true)].into(),
             ..TrafficPlan::default()
         }));
-        let order = board.exchange(node.clone(), withdrawn(), None);
+        let order = board.exchange(node.clone(), withdrawn(), None, &[]);
         assert_eq!(order.serves, Some(true));
         assert!(!board.reports()[&node].is_withdrawn);
     }
@@ -151,8 +159,15 @@ mod tests {
                 taken_ips,
                 ..TrafficPlan::default()
             }));
-            let order = board.exchange("n1".into(), withdrawn(), Some(Some(readiness)));
-            order.readiness.unwrap().floating_ip
+            let order = board.exchange(
+                "n1".into(),
+                withdrawn(),
+                Some(Some(readiness)),
+                &[FloatingIp::new(ip.into())],
+            );
+            let first = order.readiness.unwrap().floating_ip;
+            assert_eq!(order.floating_ips.unwrap().pop().map(|it| it.ip), first);
+            first
         };
         assert_eq!(ordered([ip.into()].into()), None);
         assert_eq!(ordered([].into()), Some(ip.into()));
@@ -161,7 +176,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn report_of_a_silent_node_expires() {
         let board = TrafficBoard::default();
-        let order = board.exchange("n1".into(), withdrawn(), None);
+        let order = board.exchange("n1".into(), withdrawn(), None, &[]);
         assert!(!order.is_from_leader);
         tokio::time::advance(order.next_in).await;
         assert_eq!(board.reports().len(), 1);

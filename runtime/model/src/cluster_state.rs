@@ -15,7 +15,7 @@ use crate::{
 
 /// Format that controllers of this version write. They also read that of the version before.
 /// A new field of the standard library raises it too, because older controllers would ignore it.
-pub const STATE_FORMAT: u32 = 20;
+pub const STATE_FORMAT: u32 = 21;
 
 /// Last format that changed existing fields of the cluster state. Later ones only add optional
 /// fields to it or to the standard library, so their state needs no conversion.

@@ -50,6 +50,9 @@ pub struct MachineFacts {
     /// None unless it knows a floating IP of its group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub floating_ip: Option<FloatingIpFacts>,
+    /// Those after the first one, which earlier versions do not know.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_floating_ips: Vec<FloatingIpFacts>,
     /// Its containers and volumes. None until Docker has answered, and from earlier versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contents: Option<NodeContents>,
@@ -103,6 +106,11 @@ impl DiskFacts {
 }
 
 impl MachineFacts {
+    /// Returns its report about each floating IP.
+    pub fn floating_ips(&self) -> impl Iterator<Item = &FloatingIpFacts> {
+        self.floating_ip.iter().chain(&self.other_floating_ips)
+    }
+
     /// Returns the disk that needs attention first.
     #[must_use]
     pub fn fullest_disk(&self) -> Option<&DiskFacts> {
@@ -116,6 +124,8 @@ impl MachineFacts {
     #[must_use]
     pub fn sanitized(mut self) -> Self {
         self.disks.truncate(MAX_DISKS);
+        self.other_floating_ips
+            .truncate(crate::floating_ip::MAX_FLOATING_IPS);
         let paths = self.disks.iter_mut().map(|disk| &mut disk.path);
         let versions = [&mut self.kernel, &mut self.kitc];
         for text in paths.chain(versions).chain(&mut self.docker) {

@@ -31,6 +31,7 @@ mod effect_error;
 mod event;
 mod facts;
 mod fields;
+mod floating_ip;
 mod identity;
 mod images;
 mod inventory;
@@ -97,6 +98,7 @@ pub use docker_api::DockerApiVersion;
 pub use effect_error::EffectError;
 pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation, Report};
 pub use facts::{DISK_WARNING_PERCENT, DiskFacts, MachineFacts, Usage};
+pub use floating_ip::{FloatingIp, FloatingIpFacts, FloatingIpFault};
 pub use identity::{
     Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId,
     RevisionId, SnapshotId, Token, VolumeId, is_host_name,
@@ -149,8 +151,7 @@ pub use ticket::{
 };
 pub use time::{BootInstant, Now, Timestamp, millis, serde_millis};
 pub use traffic::{
-    FloatingIpFacts, FloatingIpFault, MAX_PROBED_PORTS, MeshFacts, PublishedPort, Readiness,
-    TrafficOrder, TrafficPlan, TrafficReport,
+    MAX_PROBED_PORTS, MeshFacts, PublishedPort, Readiness, TrafficOrder, TrafficPlan, TrafficReport,
 };
 pub use traits::{
     Admission, AuditEntry, Host, HostState, LeaderDetector, Provider, ProviderError, Refusal,

@@ -31,6 +31,8 @@ pub struct Monitoring {
     pub prune_images_above: BTreeMap<String, u32>,
     /// Readiness port of each group.
     pub readiness: BTreeMap<String, Option<crate::Readiness>>,
+    /// Floating IPs of each group that has some.
+    pub floating_ips: BTreeMap<String, Vec<crate::FloatingIp>>,
     /// Public SSH keys of operators, one line each.
     pub authorized_keys: Vec<String>,
     /// True if members ask for the settings of their backups.

@@ -320,7 +320,7 @@ impl GroupSpec {
         }
     }
 
-    /// Returns the address that one of its ready nodes has.
+    /// Returns the first address that one of its ready nodes has.
     #[must_use]
     pub fn floating_ip(&self) -> Option<IpAddr> {
         self.readiness?.floating_ip.map(IpAddr::V4)
@@ -461,8 +461,13 @@ impl Spec {
     #[must_use]
     pub fn pinned_ips(&self) -> Arc<BTreeSet<IpAddr>> {
         let fixed = self.members.values().filter_map(|member| member.ip);
-        let floating = self.groups.values().filter_map(GroupSpec::floating_ip);
-        Arc::new(fixed.chain(floating).collect())
+        Arc::new(fixed.chain(self.floating_ips()).collect())
+    }
+
+    /// Returns the floating IPs of all groups.
+    pub fn floating_ips(&self) -> impl Iterator<Item = IpAddr> {
+        let all = self.monitoring.floating_ips.values().flatten();
+        all.map(|it| it.ip.into())
     }
 
     /// Returns the network of the Swarm: the largest range of a declared resource with the IP

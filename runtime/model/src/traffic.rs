@@ -12,7 +12,7 @@ use kit_graph::Properties;
 use serde::{Deserialize, Serialize};
 
 use crate::fields::{Parsed, duration, from_text, number, optional, record, required};
-use crate::{Generation, NodeId};
+use crate::{FloatingIp, Generation, NodeId};
 
 /// Maximum number of ports that a node probes. Those with the lowest numbers count.
 pub const MAX_PROBED_PORTS: usize = 32;
@@ -39,7 +39,8 @@ pub struct Readiness {
     pub ip: Option<IpAddr>,
     /// Time for which the port is closed before the node is drained.
     pub delay: Duration,
-    /// Address that one of the nodes with an open port has.
+    /// The first address that one of the nodes with an open port has. The same nodes can take the
+    /// other ones, so the planner needs only this one.
     #[serde(default)]
     pub floating_ip: Option<Ipv4Addr>,
 }
@@ -59,7 +60,7 @@ impl Default for Readiness {
 impl Readiness {
     /// Reads the fields of a role. A floating IP implies a readiness port.
     pub(crate) fn of_role(fields: &Properties) -> Parsed<Option<Self>> {
-        let floating_ip = optional(fields, "floating_ip", from_text)?;
+        let floating_ip = FloatingIp::of_role(fields)?.first().map(|it| it.ip);
         let own = optional(fields, "readiness", Self::from_field)?;
         let readiness = own.or(floating_ip.map(|_| Self::default()));
         Ok(readiness.map(|readiness| Self {
@@ -79,27 +80,6 @@ impl Readiness {
     }
 }
 
-/// Report of a node about the floating IP of its group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FloatingIpFacts {
-    /// The address as the node knows it, which follows a new revision with a delay.
-    pub ip: Ipv4Addr,
-    /// True while an interface of the node has the address.
-    pub holds: bool,
-    /// Time since `holds` has changed.
-    pub age: Duration,
-    pub fault: Option<FloatingIpFault>,
-}
-
-/// Reason why a node cannot take a floating IP. Its log has the details.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
-pub enum FloatingIpFault {
-    #[display("apt cannot install keepalived")]
-    NotInstalled,
-    #[display("keepalived does not start")]
-    NotStarted,
-}
-
 /// Report of a node to the leader. A manager sends it from the process of its controller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrafficReport {
@@ -113,6 +93,9 @@ pub struct TrafficReport {
     /// can then take the floating IP of its group.
     #[serde(default)]
     pub runs_keepalived: bool,
+    /// See [`TrafficOrder::uses_legacy_vrrp`]. `None` from a version that knows nothing else.
+    #[serde(default)]
+    pub uses_legacy_vrrp: Option<bool>,
     /// For each port that it has probed at its own address, whether a task accepts connections.
     pub ports: BTreeMap<u16, bool>,
 }
@@ -125,6 +108,13 @@ pub struct TrafficOrder {
     pub readiness: Option<Readiness>,
     /// True if the revision lacks the node's group. The node then keeps its `readiness`.
     pub is_group_removed: bool,
+    /// All floating IPs of the group. `None` from earlier versions.
+    #[serde(default)]
+    pub floating_ips: Option<Vec<FloatingIp>>,
+    /// True while a node of the group knows only VRRP 3, as in e1e5eafd. Nodes with different
+    /// versions of VRRP would both take the first address. With `None`, it stays as it is.
+    #[serde(default)]
+    pub uses_legacy_vrrp: Option<bool>,
     /// Wanted state of the readiness port. With `None`, it stays as it is.
     pub serves: Option<bool>,
     /// Published TCP ports to probe.
@@ -152,6 +142,8 @@ pub struct TrafficPlan {
     pub ports: BTreeSet<u16>,
     /// Floating IPs that are still the own address of a machine. No node may take them.
     pub taken_ips: BTreeSet<IpAddr>,
+    /// See [`TrafficOrder::uses_legacy_vrrp`].
+    pub uses_legacy_vrrp: BTreeMap<NodeId, bool>,
     /// See [`TrafficOrder::has_transfer`].
     pub transferring: BTreeSet<NodeId>,
     pub pulls: crate::ImagePulls,

@@ -1,7 +1,7 @@
 //! An older controller ignores a field that it does not know, without an error. Only a higher
 //! `STATE_FORMAT` makes a commit wait until all managers know the field.
 
-/// Fields of the roles and of their records, as of `STATE_FORMAT` 20.
+/// Fields of the roles and of their records, as of `STATE_FORMAT` 21.
 const KNOWN_FIELDS: &str = "
     plain.Node: labels grace start_timeout
     stateful.Member: data run health join promote remove grace start_timeout
@@ -12,7 +12,8 @@ const KNOWN_FIELDS: &str = "
     swarm.Readiness: port ip delay
     swarm.Backup: repository key env secret_env ssh_key host_key keep recipients upload every
     swarm.PublicKey:
-    swarm._Member: labels grace start_timeout health readiness floating_ip nodes maintenance
+    swarm._Member: labels grace start_timeout health readiness floating_ip floating_ips vrrp_id
+        nodes maintenance
         prune_images_above docker_version
     swarm.Manager: grace tasks update notify authorized_keys metrics_port metrics_ip overlay_pool
         overlay_prefix data_path_port ingress_mtu dispatcher_heartbeat task_history_limit

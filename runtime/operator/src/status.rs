@@ -204,7 +204,7 @@ impl Report {
         }
         let floating_ips = self.floating_ips.iter_mut();
         floating_ips
-            .flat_map(|floating| &mut floating.holder)
+            .flat_map(|floating| chain!(&mut floating.holder, &mut floating.holders))
             .for_each(move_address);
         for scaling in &mut self.autoscaling {
             scaling.group = moves.current(&scaling.group);

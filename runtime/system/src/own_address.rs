@@ -56,18 +56,19 @@ pub fn has(ip: IpAddr) -> bool {
     interface_with(ip).is_some()
 }
 
-/// Returns the name of the interface whose network has the address `neighbor`, or else of that with
-/// the address `own`.
+/// Returns the name of the interface whose network has the address `neighbor`.
 #[must_use]
-pub fn interface_for(neighbor: Ipv4Addr, own: IpAddr) -> Option<String> {
+pub fn interface_for(neighbor: Ipv4Addr) -> Option<String> {
     let is_near = |interface: &Interface| {
         matches!(&interface.addr, IfAddr::V4(address)
             if address.ip != neighbor && address.ip & address.netmask == neighbor & address.netmask)
     };
-    find_interface(is_near).or_else(|| interface_with(own))
+    find_interface(is_near)
 }
 
-fn interface_with(ip: IpAddr) -> Option<String> {
+/// Returns the name of the interface with this address.
+#[must_use]
+pub fn interface_with(ip: IpAddr) -> Option<String> {
     find_interface(|interface| interface.ip() == ip)
 }
 

@@ -43,15 +43,37 @@ impl Evaluator<'_> {
         self.check_floating_ips(&groups, &all);
     }
 
-    /// Returns the floating IP of a checked group, and its place in the file.
-    pub(super) fn floating_ip(&mut self, def: DefRef) -> Option<(IpAddr, Span)> {
-        let field = self.program.names.find("floating_ip")?;
+    /// Returns a field that a checked group sets, and its place in the file.
+    fn written_field(&mut self, def: DefRef, name: &str) -> Option<(Data, Span)> {
+        let field = self.program.names.find(name)?;
         let expr = self.program.group_field(def, field)?;
         if !self.state(def).is_checked {
             return None;
         }
-        match self.role_field(def, field)?.data {
-            Data::Ip(ip) => Some((ip, self.program.expr_span(def.module, expr))),
+        let span = self.program.expr_span(def.module, expr);
+        Some((self.role_field(def, field)?.data, span))
+    }
+
+    /// Returns the floating IPs of a checked group, each with the place of its field.
+    pub(super) fn floating_ips(&mut self, def: DefRef) -> Vec<(IpAddr, Span)> {
+        if let Some((Data::Ip(ip), span)) = self.written_field(def, "floating_ip") {
+            return vec![(ip, span)];
+        }
+        let Some((Data::List(items), span)) = self.written_field(def, "floating_ips") else {
+            return Vec::new();
+        };
+        let ips = items.iter().filter_map(|item| match item.data {
+            Data::Ip(ip) => Some((ip, span)),
+            _ => None,
+        });
+        ips.collect()
+    }
+
+    /// Returns the VRRP ID of a group's first floating IP, which is never 0.
+    fn vrrp_id(&mut self, def: DefRef, first: IpAddr) -> Option<i64> {
+        match (self.written_field(def, "vrrp_id"), first) {
+            (Some((Data::Int(id), _)), _) => Some(id),
+            (None | Some((Data::None, _)), IpAddr::V4(ip)) => Some(ip.octets()[3].max(1).into()),
             _ => None,
         }
     }
@@ -60,9 +82,10 @@ impl Evaluator<'_> {
     /// is taken, or whose group can become empty.
     fn check_floating_ips(&mut self, groups: &[DefRef], members: &[(IpAddr, Member)]) {
         let program = self.program;
-        let mut owners = BTreeMap::new();
+        let (mut owners, mut ids) = (BTreeMap::new(), BTreeMap::new());
         for &def in groups {
-            let Some((ip, span)) = self.floating_ip(def) else {
+            let all = self.floating_ips(def);
+            let Some(&(first, span)) = all.first() else {
                 continue;
             };
             let group = program.path_of(def);
@@ -73,29 +96,33 @@ impl Evaluator<'_> {
                 );
                 self.report.error(codes::REQUIRE_FAILED, span, message);
             }
-            let member = members.iter().find(|(other, _)| *other == ip);
-            let member = member.and_then(|(_, member)| self.ip_location(*member));
-            let IpAddr::V4(address) = ip else { continue };
-            // keepalived's virtual router ID, which is never 0.
-            let earlier = owners.insert(address.octets()[3].max(1), (ip, (span, group.clone())));
-            let (problem, help, (place, owner)) =
-                match member.map(|member| (ip, member)).or(earlier) {
-                    None => continue,
-                    Some((other, owner)) if other == ip => (
+            let id = self.vrrp_id(def, first);
+            let mut same_id = id.and_then(|id| ids.insert(id, (span, group.clone())));
+            for (ip, _) in all {
+                let member = members.iter().find(|(other, _)| *other == ip);
+                let member = member.and_then(|(_, member)| self.ip_location(*member));
+                let earlier = owners.insert(ip, (span, group.clone()));
+                let (problem, help, (place, owner)) = match (member.or(earlier), same_id.take()) {
+                    (None, None) => continue,
+                    (Some(owner), _) if owner.1 == group => {
+                        ("is twice in the list of", "remove one", owner)
+                    }
+                    (Some(owner), _) => (
                         "is also the address of",
                         "use an address that no machine and no other group has",
                         owner,
                     ),
-                    Some((_, owner)) => (
+                    (None, Some(owner)) => (
                         "has the same VRRP ID as that of",
-                        "use an address with another last byte",
+                        "give one group another `vrrp_id`",
                         owner,
                     ),
                 };
-            let message = format!("the floating IP {ip} of {group} {problem} {owner}");
-            let error = Diagnostic::error(codes::IP_TWICE, span, message);
-            self.report
-                .push(error.with_label(place, owner).with_help(help));
+                let message = format!("the floating IP {ip} of {group} {problem} {owner}");
+                let error = Diagnostic::error(codes::IP_TWICE, span, message);
+                self.report
+                    .push(error.with_label(place, owner).with_help(help));
+            }
         }
     }
 

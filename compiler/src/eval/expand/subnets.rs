@@ -138,7 +138,7 @@ impl Evaluator<'_> {
             let Some((addresses, help)) = self.machine_addresses(network, subnets) else {
                 continue;
             };
-            let floating_ips = groups.iter().filter_map(|(def, _)| self.floating_ip(*def));
+            let floating_ips = groups.iter().flat_map(|(def, _)| self.floating_ips(*def));
             let addresses = i64::max(addresses - floating_ips.count() as i64, 0);
             let mut machines = 0;
             let first_too_many = groups.iter().find(|(_, count)| {

@@ -242,7 +242,7 @@ impl Installation<'_> {
         for name in [BOOT, facts::UNIT, CONTROLLER] {
             Systemctl::of_units(&self.paths.units).remove(name).await?;
         }
-        self.paths.keepalived().leave_unless(None).await;
+        self.paths.keepalived().leave().await;
         Ok(())
     }
 

@@ -63,7 +63,7 @@ pub async fn report_facts(paths: BootPaths, events: Arc<dyn EventSink>) -> Resul
     let keys = OperatorKeys::default();
     let keepalived = paths.keepalived();
     let (order_ip, wanted_ip) = watch::channel(None);
-    let (report_ip, ip_state) = watch::channel(None);
+    let (report_ip, ip_state) = watch::channel(Vec::new());
     let orders = Orders::default();
     let (has_repository, has_transfer) = (orders.backups.subscribe(), orders.transfer.subscribe());
     let warn = |why| steps().warn("floating-ip", why);
@@ -118,7 +118,7 @@ async fn follow_traffic(
                 );
             }
             let port = traffic.open_port();
-            if saved.replace(port) != Some(port) {
+            if saved.replace(port.clone()).as_ref() != Some(&port) {
                 // Without the file, the next process only opens the port later.
                 let bytes = serde_json::to_vec(&port).unwrap_or_default();
                 atomic_file::create_parent(&file)
@@ -136,7 +136,7 @@ async fn send_facts(
     mut steps: Steps<'_>,
     known_managers: &watch::Sender<Vec<IpAddr>>,
     keys: &OperatorKeys,
-    mut floating_ip: watch::Receiver<Option<floating_ip::State>>,
+    mut floating_ip: watch::Receiver<Vec<floating_ip::State>>,
     orders: &Orders,
 ) {
     let engine = Engine::at(&paths.socket);
@@ -153,9 +153,9 @@ async fn send_facts(
         let managers = known_managers.borrow().clone();
         let mut facts = collector.facts(&managers, &mut steps).await;
         facts.authorized_keys = keys.hash();
-        facts.floating_ip = floating_ip
-            .borrow_and_update()
-            .map(floating_ip::State::facts);
+        let states = floating_ip.borrow_and_update().clone();
+        let mut ips = states.into_iter().map(floating_ip::State::facts);
+        (facts.floating_ip, facts.other_floating_ips) = (ips.next(), ips.collect());
         let used = facts.disks.iter().map(DiskFacts::percent).max();
         if let Some(contents) = &mut facts.contents {
             contents

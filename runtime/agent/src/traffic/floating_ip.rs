@@ -1,8 +1,12 @@
-//! The floating IP of this node's group. keepalived runs while the readiness port is open, and
-//! chooses the node that has the address.
+//! The floating IPs of this node's group. keepalived runs while the readiness port is open, and
+//! chooses the node that has each address.
 //!
 //! It is a transient unit of systemd. So it outlasts a new `kitc`, ends with Docker, and does not
 //! start after a reboot before the node is ready. A keepalived of the user is not touched.
+
+mod config;
+mod neighbors;
+mod switch;
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
@@ -10,12 +14,17 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use kit_model::{FloatingIpFacts, FloatingIpFault};
+use kit_model::{FloatingIp, FloatingIpFacts, FloatingIpFault};
 use kit_swarm::run_command;
 use kit_system::process::output_of;
 use kit_system::{AnyError, atomic_file, own_address};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+
+use self::config::Instance;
+use self::neighbors::Neighbors;
+use self::switch::Switches;
 
 const UNIT: &str = "kit-keepalived.service";
 
@@ -43,22 +52,27 @@ const TAKE_OVER: Duration = Duration::from_secs(1);
 /// Time for keepalived to write the ID of its process.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The floating IP of this node, and its own address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The floating IPs of this node, and its own address.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Wanted {
-    pub(crate) ip: Ipv4Addr,
+    pub(crate) ips: Vec<FloatingIp>,
+    /// The one that it shares with nodes of an earlier version.
+    pub(crate) legacy_ip: Option<Ipv4Addr>,
+    /// Time by which another node may get the same order later.
+    pub(crate) report_every: Duration,
     pub(crate) own: IpAddr,
     /// True while the readiness port is open.
     pub(crate) serves: bool,
 }
 
-/// State of the floating IP on this node.
+/// State of a floating IP on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct State {
     ip: Ipv4Addr,
     holds: bool,
     since: Instant,
     fault: Option<FloatingIpFault>,
+    neighbor: Option<Ipv4Addr>,
 }
 
 impl State {
@@ -68,6 +82,7 @@ impl State {
             holds: self.holds,
             age: self.since.elapsed(),
             fault: self.fault,
+            neighbor: self.neighbor,
         }
     }
 }
@@ -96,37 +111,60 @@ impl Keepalived {
     pub(crate) async fn follow(
         &self,
         mut wanted: watch::Receiver<Option<Wanted>>,
-        state: &watch::Sender<Option<State>>,
+        state: &watch::Sender<Vec<State>>,
         warn: impl Fn(String),
     ) {
         let _ = wanted.changed().await;
         let mut failure: Option<(Instant, FloatingIpFault)> = None;
+        let (mut switches, mut neighbors) = (Switches::default(), Neighbors::default());
         loop {
-            let order = *wanted.borrow_and_update();
-            let config = order.filter(|order| order.serves).map(config_of);
-            let config = config.filter(|_| self.is_running());
-            self.leave_unless(config.as_deref()).await;
+            let order = wanted.borrow_and_update().clone();
+            let running = self.running_instances();
+            let instances = match order.as_ref().filter(|order| order.serves) {
+                Some(order) => switches.step(
+                    instances_of(order, &running),
+                    &running,
+                    order.report_every,
+                    holds,
+                ),
+                None => Vec::new(),
+            };
+            let stays = |old: &Instance| instances.iter().any(|it| it.address.ip == old.address.ip);
+            if !running.iter().any(stays) {
+                self.leave().await;
+            }
             failure = failure.filter(|_| order.is_some());
-            if let Some(order) = order
+            if let Some(order) = &order
                 && failure.is_none_or(|(at, _)| at.elapsed() >= RETRY_AFTER)
             {
-                failure = self.provide(order).await.err().map(|(fault, why)| {
-                    warn(format!("{fault}: {why}"));
-                    (Instant::now(), fault)
-                });
+                failure = self
+                    .provide(&instances, order.own)
+                    .await
+                    .err()
+                    .map(|(fault, why)| {
+                        warn(format!("{fault}: {why}"));
+                        (Instant::now(), fault)
+                    });
             }
-            state.send_if_modified(|state| {
-                let next = order.map(|order| {
-                    let holds = own_address::has(order.ip.into());
-                    let same = state.filter(|state| (state.ip, state.holds) == (order.ip, holds));
-                    State {
-                        ip: order.ip,
-                        holds,
-                        since: same.map_or_else(Instant::now, |state| state.since),
-                        fault: failure.map(|(_, fault)| fault),
-                    }
-                });
-                std::mem::replace(state, next) != next
+            neighbors.listen(&instances);
+            state.send_if_modified(|states| {
+                let next =
+                    order
+                        .iter()
+                        .flat_map(|order| &order.ips)
+                        .map(|&FloatingIp { ip, .. }| {
+                            let holds = holds(ip);
+                            let same = states.iter().find(|it| (it.ip, it.holds) == (ip, holds));
+                            State {
+                                ip,
+                                holds,
+                                since: same.map_or_else(Instant::now, |state| state.since),
+                                fault: failure.map(|(_, fault)| fault),
+                                neighbor: neighbors.of(ip),
+                            }
+                        });
+                let next = Vec::from_iter(next);
+                std::mem::replace(states, next) != *states
             });
             let _ = timeout(CHECK_EVERY, wanted.changed()).await;
         }
@@ -142,8 +180,19 @@ impl Keepalived {
         name.is_ok_and(|name| name.starts_with("keepalived"))
     }
 
-    /// Installs keepalived, and starts it if the node serves.
-    async fn provide(&self, wanted: Wanted) -> Result<(), (FloatingIpFault, AnyError)> {
+    fn running_instances(&self) -> Vec<Instance> {
+        match fs::read_to_string(self.file("conf")) {
+            Ok(text) if self.is_running() => config::parse(&text),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Installs keepalived, and runs it with these instances, if there are any.
+    async fn provide(
+        &self,
+        instances: &[Instance],
+        own: IpAddr,
+    ) -> Result<(), (FloatingIpFault, AnyError)> {
         if program().is_none() {
             let mut shell = Command::new("sh");
             shell.args(["-c", INSTALL]).envs(self.environment.clone());
@@ -155,11 +204,25 @@ impl Keepalived {
                 (Ok(_), None) => Err((FloatingIpFault::NotInstalled, "its file is missing".into())),
             };
         }
-        if !wanted.serves || self.is_running() {
+        if instances.is_empty() {
             return Ok(());
         }
-        let started = self.start(&config_of(wanted)).await;
+        let config = config::render(instances, own, Path::new(INCUS_GUEST_API).exists());
+        let started = match fs::read_to_string(self.file("conf")) {
+            Ok(former) if former == config => Ok(()),
+            Ok(_) => self.reload(&config).await,
+            Err(_) => self.start(&config).await,
+        };
         started.map_err(|error| (FloatingIpFault::NotStarted, error))
+    }
+
+    /// Changes the configuration. Unlike a restart, this moves no address. If keepalived ends because
+    /// of it, the next check removes the addresses that it has left behind.
+    async fn reload(&self, config: &str) -> Result<(), AnyError> {
+        atomic_file::replace_unsynced(&self.file("conf"), config.as_bytes())?;
+        let pid = fs::read_to_string(self.file("pid"))?.trim().parse()?;
+        let pid = Pid::from_raw(pid).ok_or("its process has no ID")?;
+        Ok(kill_process(pid, Signal::HUP)?)
     }
 
     async fn start(&self, config: &str) -> Result<(), AnyError> {
@@ -196,114 +259,76 @@ impl Keepalived {
         Ok(())
     }
 
-    /// Stops a keepalived that has another configuration than `wanted`, after the open requests.
-    /// The next process completes this if it is interrupted.
-    pub(crate) async fn leave_unless(&self, wanted: Option<&str>) {
-        let (path, leaving) = (self.file("conf"), self.file("leaving"));
-        if fs::read_to_string(&path).is_ok_and(|config| Some(&*config) != wanted) {
-            let _ = fs::rename(&path, &leaving);
-        }
-        let Ok(config) = fs::read_to_string(&leaving) else {
+    /// Stops keepalived, after the open requests. The next process completes this if it is
+    /// interrupted.
+    pub(crate) async fn leave(&self) {
+        let leaving = self.file("leaving");
+        let _ = fs::rename(self.file("conf"), &leaving);
+        let Ok(text) = fs::read_to_string(&leaving) else {
             return;
         };
-        let address = address_in(&config);
-        let hold_connections = async |verb: &str| {
-            let (ip, interface) = address?;
-            let line = format!(
-                "iptables -w -t mangle {verb} PREROUTING -i {interface} -d {ip} -p tcp --syn -j DROP"
-            );
-            run_command(&Vec::from_iter(line.split(' '))).await.ok()
-        };
-        let holds = address.is_some_and(|(ip, _)| own_address::has(ip));
-        if holds && hold_connections("-I").await.is_some() {
+        let instances = config::parse(&text);
+        let held = Vec::from_iter(instances.iter().filter(|it| holds(it.address.ip)));
+        let mut are_waiting = false;
+        for instance in &held {
+            are_waiting |= hold_connections("-I", instance).await;
+        }
+        if are_waiting {
             sleep(REQUESTS_END).await;
         }
         stop().await;
-        if let Some((ip, interface)) = address.filter(|_| holds) {
+        for Instance {
+            address, interface, ..
+        } in &held
+        {
             // A keepalived that was killed leaves the address behind.
-            let ip = format!("{ip}/32");
+            let ip = format!("{}/32", address.ip);
             let _ = run_command(&["ip", "address", "del", &ip, "dev", interface]).await;
+        }
+        if !held.is_empty() {
             sleep(TAKE_OVER).await;
         }
-        while hold_connections("-D").await.is_some() {}
+        for instance in &instances {
+            while hold_connections("-D", instance).await {}
+        }
         let _ = fs::remove_file(leaving);
     }
 }
 
-/// Returns the configuration for the interface in the network of the floating IP, or else for that
-/// with the node's own address.
-fn config_of(wanted: Wanted) -> String {
-    let interface = own_address::interface_for(wanted.ip, wanted.own);
-    let is_on_incus = Path::new(INCUS_GUEST_API).exists();
-    config(wanted, &interface.unwrap_or_default(), is_on_incus)
+/// Returns the instances for an order. Each is on the interface in the network of its address, or
+/// else on that with the node's own address. A network manager that restarts removes both for a
+/// moment, so an instance that is `running` then stays where it is.
+fn instances_of(order: &Wanted, running: &[Instance]) -> Vec<Instance> {
+    let instance = |address: &FloatingIp| {
+        let (ip, is_legacy) = (address.ip, order.legacy_ip == Some(address.ip));
+        let former = running.iter().find(|it| it.address.ip == ip);
+        let interface = own_address::interface_for(ip)
+            .or_else(|| Some(former?.interface.clone()))
+            .or_else(|| own_address::interface_with(order.own))?;
+        let address = if is_legacy {
+            FloatingIp::new(ip)
+        } else {
+            *address
+        };
+        Some(Instance {
+            address,
+            is_legacy,
+            interface,
+        })
+    };
+    order.ips.iter().filter_map(instance).collect()
 }
 
-/// Returns the configuration of keepalived. Source: keepalived.conf(5).
-///
-/// With `nopreempt`, the address moves only when its node gives it up. Its successor is the node
-/// with the highest priority, which waits least (RFC 9568, section 6.1). Neighbouring addresses get
-/// distant priorities, so that two nodes do not take it at the same moment.
-///
-/// A guest of Incus advertises from a link-local address. With `br_netfilter`, which Docker loads,
-/// the NAT of Incus 6.0.4 also applies to multicast from the subnet within a bridge. That breaks the
-/// checksum of VRRP 3, and lets only the first sender of VRRP 2 through. LXD had the same fault:
-/// canonical/lxd#14279.
-fn config(Wanted { ip, own, .. }: Wanted, interface: &str, is_on_incus: bool) -> String {
-    let [.., high, low] = match own {
-        IpAddr::V4(own) => own.to_ipv6_mapped().octets(),
-        IpAddr::V6(own) => own.octets(),
-    };
-    let (id, priority) = (ip.octets()[3].max(1), 128 + u32::from(low) * 41 % 127);
-    // `rp_filter` needs a route to the senders. It leaves out the metadata service, 169.254.169.254.
-    let (route, source) = match is_on_incus {
-        true => (
-            format!("static_routes {{\n  169.254.0.0/17 dev {interface}\n}}\n"),
-            format!("\n  mcast_src_ip 169.254.{}.{low}", high % 128),
-        ),
-        false => Default::default(),
-    };
-    format!(
-        "{route}vrrp_instance kit {{
-  version 3
-  interface {interface}{source}
-  virtual_router_id {id}
-  priority {priority}
-  nopreempt
-  garp_master_refresh 60
-  virtual_ipaddress {{
-    {ip}/32 dev {interface}
-  }}
-}}
-"
-    )
+fn holds(ip: Ipv4Addr) -> bool {
+    own_address::has(ip.into())
 }
 
-/// Returns the floating IP and its interface in a [`config`].
-fn address_in(config: &str) -> Option<(IpAddr, &str)> {
-    let mut lines = config.lines();
-    let (ip, interface) = lines.find_map(|line| line.trim().split_once("/32 dev "))?;
-    Some((ip.parse().ok()?, interface))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const WANTED: Wanted = Wanted {
-        ip: Ipv4Addr::new(10, 77, 0, 10),
-        own: IpAddr::V4(Ipv4Addr::new(10, 77, 3, 11)),
-        serves: true,
-    };
-
-    #[test]
-    fn next_process_finds_the_address_in_the_configuration() {
-        let config = config(WANTED, "eth0.4000", true);
-        assert_eq!(address_in(&config), Some((WANTED.ip.into(), "eth0.4000")));
-    }
-
-    #[test]
-    fn source_is_link_local_only_on_incus() {
-        assert!(config(WANTED, "eth0", true).contains("\n  mcast_src_ip 169.254.3.11\n"));
-        assert!(!config(WANTED, "eth0", false).contains("169.254."));
-    }
+/// Inserts (`-I`) or deletes (`-D`) the rule that makes new connections to an address wait. Returns
+/// true if iptables has done that.
+async fn hold_connections(verb: &str, instance: &Instance) -> bool {
+    let (ip, interface) = (instance.address.ip, &instance.interface);
+    let line = format!(
+        "iptables -w -t mangle {verb} PREROUTING -i {interface} -d {ip} -p tcp --syn -j DROP"
+    );
+    run_command(&Vec::from_iter(line.split(' '))).await.is_ok()
 }

@@ -1107,6 +1107,7 @@ async fn only_a_listed_node_gets_the_keys_of_the_operators() {
             serves: false,
             is_withdrawn: false,
             runs_keepalived: false,
+            uses_legacy_vrrp: None,
             ports: BTreeMap::new(),
         };
         let group = "workers".to_owned();

@@ -146,6 +146,10 @@ impl Spec {
         self.monitoring
             .readiness
             .insert(name.clone(), spec.readiness);
+        if spec.floating_ip().is_some() {
+            let all = crate::FloatingIp::of_role(fields)?;
+            self.monitoring.floating_ips.insert(name.clone(), all);
+        }
         for (id, node) in optional(fields, "nodes", record)?.unwrap_or(&no_fields) {
             let node = record(node)?;
             let settings = NodeSettings {

@@ -1,14 +1,14 @@
-//! The node that has each floating IP, from the facts of the nodes.
+//! The nodes that have each floating IP, from the facts of the nodes.
 
 use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kit_model::{Address, FloatingIpFacts, Kitc, Spec};
+use kit_model::{Address, FloatingIp, FloatingIpFacts, Kitc, Spec};
 use serde::Serialize;
 
 use super::conditions::{MAX_NAMES, list};
-use super::members::MemberState::{Ready, Removing, Replacing};
+use super::members::MemberState::{Ready, Removing, Replacing, Unknown};
 use crate::{ConditionReport, Report};
 
 /// Code of a floating IP that does not work.
@@ -17,19 +17,25 @@ pub const FLOATING_IP: &str = "KIT7104";
 /// Age from which the reports of two nodes are about the same time. A manager keeps one for 90 s.
 const SETTLED_AFTER: Duration = Duration::from_mins(2);
 
-/// The floating IP of a group.
+/// A floating IP of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct FloatingIpReport {
     pub ip: IpAddr,
     /// The working node that has reported last that it took the address.
     pub holder: Option<Address>,
+    /// All working nodes that report the address, that one first. More than one is a fault, or a move.
+    pub holders: Vec<Address>,
+    /// False while a node of the group may have the address without a report, as after an election.
+    pub is_known: bool,
 }
 
 impl fmt::Display for FloatingIpReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.holder {
-            Some(holder) => write!(f, "Floating IP {}: on {holder}", self.ip),
-            None => write!(f, "Floating IP {}: no node reports it", self.ip),
+        write!(f, "Floating IP {}: ", self.ip)?;
+        match list(self.holders.iter(), usize::MAX) {
+            Some(holders) => write!(f, "on {holders}"),
+            None if self.is_known => write!(f, "no node reports it"),
+            None => write!(f, "not known yet"),
         }
     }
 }
@@ -37,46 +43,63 @@ impl fmt::Display for FloatingIpReport {
 impl Report {
     /// Adds the floating IPs of `spec` with their conditions. The members must have their facts.
     pub(super) fn check_floating_ips(&mut self, spec: &Spec) {
-        for (name, group) in &spec.groups {
-            let Some(ip) = group.floating_ip() else {
+        for (group, addresses) in &spec.monitoring.floating_ips {
+            for address in addresses {
+                self.check_floating_ip(group, *address);
+            }
+        }
+    }
+
+    fn check_floating_ip(&mut self, name: &str, FloatingIp { ip, vrrp_id }: FloatingIp) {
+        let ip = IpAddr::V4(ip);
+        let has_unknown = self
+            .members
+            .iter()
+            .any(|member| member.group == name && member.state == Unknown);
+        let (mut nodes, mut expected) = (Vec::new(), 0);
+        let members = self
+            .members
+            .iter_mut()
+            .filter(|member| member.group == *name);
+        for member in members.filter(|member| matches!(member.state, Ready | Replacing | Removing))
+        {
+            expected += member.nodes.len();
+            let mut reports = member.facts.iter().flat_map(|facts| facts.floating_ips());
+            let Some(&facts) = reports.find(|facts| facts.ip == ip) else {
                 continue;
             };
-            let (mut nodes, mut expected) = (Vec::new(), 0);
-            let members = self
-                .members
-                .iter_mut()
-                .filter(|member| member.group == *name);
-            for member in
-                members.filter(|member| matches!(member.state, Ready | Replacing | Removing))
-            {
-                expected += member.nodes.len();
-                let facts = member.facts.as_ref().and_then(|facts| facts.floating_ip);
-                let Some(facts) = facts.filter(|facts| facts.ip == ip) else {
-                    continue;
-                };
-                let address = &member.address;
-                member.conditions.extend(facts.fault.map(|fault| {
-                    let text = format!("it cannot take the floating IP {ip}: {fault}");
-                    let command = Kitc::Logs(address.into());
-                    ConditionReport {
-                        address: Some(address.clone()),
-                        ..ConditionReport::urgent(FLOATING_IP, text, Some(command))
-                    }
-                }));
-                nodes.push((address.clone(), facts));
-            }
-            self.conditions
-                .extend(problem_of(ip, &nodes, expected).map(|text| {
-                    let command = Kitc::Explain(FLOATING_IP.into());
-                    ConditionReport::urgent(FLOATING_IP, text, Some(command))
-                }));
-            let holders = nodes.into_iter().filter(|(_, facts)| facts.holds);
-            let holder = holders.min_by_key(|(_, facts)| facts.age);
-            self.floating_ips.push(FloatingIpReport {
-                ip,
-                holder: holder.map(|(address, _)| address),
-            });
+            let address = &member.address;
+            member.conditions.extend(facts.fault.map(|fault| {
+                let text = format!("it cannot take the floating IP {ip}: {fault}");
+                let command = Kitc::Logs(address.into());
+                ConditionReport {
+                    address: Some(address.clone()),
+                    ..ConditionReport::urgent(FLOATING_IP, text, Some(command))
+                }
+            }));
+            nodes.push((address.clone(), facts));
         }
+        self.conditions
+            .extend(problem_of(ip, &nodes, expected).map(|text| {
+                let command = Kitc::Explain(FLOATING_IP.into());
+                ConditionReport::urgent(FLOATING_IP, text, Some(command))
+            }));
+        if let Some(router) = nodes.iter().find_map(|(_, facts)| facts.neighbor) {
+            self.warnings.push(format!(
+                "the router {router} uses the VRRP ID {vrrp_id} of the floating IP {ip}, and may log \
+                 Kit's advertisements as errors: give {name} another `vrrp_id`"
+            ));
+        }
+        let is_known = !has_unknown && nodes.len() >= expected;
+        nodes.retain(|(_, facts)| facts.holds);
+        nodes.sort_by_key(|(_, facts)| facts.age);
+        let holders = Vec::from_iter(nodes.into_iter().map(|(address, _)| address));
+        self.floating_ips.push(FloatingIpReport {
+            ip,
+            holder: holders.first().cloned(),
+            holders,
+            is_known,
+        });
     }
 }
 
@@ -115,6 +138,7 @@ mod tests {
                     holds,
                     age,
                     fault,
+                    neighbor: None,
                 },
             )
         });
@@ -125,6 +149,22 @@ mod tests {
     fn old_reports_during_a_move_are_no_problem() {
         assert_eq!(problem(&[(true, 900), (true, 5), (false, 900)]), "");
         assert_eq!(problem(&[(false, 5), (false, 900)]), "");
+    }
+
+    #[test]
+    fn line_names_each_holder_or_says_why_it_has_none() {
+        let line = |holders: &[&str], is_known| {
+            FloatingIpReport {
+                ip: [10, 0, 0, 9].into(),
+                holder: None,
+                holders: holders.iter().copied().map(Address::from).collect(),
+                is_known,
+            }
+            .to_string()
+        };
+        assert!(line(&["web.a", "web.b"], true).ends_with(": on web.a, web.b"));
+        assert!(line(&[], true).ends_with(": no node reports it"));
+        assert!(line(&[], false).ends_with(": not known yet"));
     }
 
     #[test]

@@ -5,11 +5,12 @@
 //! the update has not changed, of the same group if it has one. So a service that is down, or a
 //! group that never had the routing mesh, stops no update.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use kit_model::{
-    Availability, Condition, GroupSpec, Node, Operation, SwarmService, TrafficPlan, Workload,
+    Availability, Condition, GroupSpec, Node, NodeId, Operation, SwarmService, TrafficPlan,
+    Workload,
 };
 
 use crate::builder::PlanBuilder;
@@ -74,11 +75,7 @@ pub(super) fn check_announced<'s>(
 /// or its member is unknown, its readiness port stays as it is.
 pub(crate) fn plan_traffic(plan: &PlanBuilder<'_>) -> TrafficPlan {
     let facts = plan.facts;
-    let floating_ips = facts
-        .spec
-        .groups
-        .values()
-        .filter_map(GroupSpec::floating_ip);
+
     let is_taken = |ip: &IpAddr| {
         let mut machines = facts.inventory.live_machines();
         machines.any(|machine| machine.ip == Some(*ip))
@@ -86,7 +83,8 @@ pub(crate) fn plan_traffic(plan: &PlanBuilder<'_>) -> TrafficPlan {
     let mut orders = TrafficPlan {
         ports: facts.mesh_ports(),
         pulls: plan.pulls.clone(),
-        taken_ips: floating_ips.filter(is_taken).collect(),
+        taken_ips: facts.spec.floating_ips().filter(is_taken).collect(),
+        uses_legacy_vrrp: legacy_vrrp(facts),
         transferring: facts
             .state
             .data_moves
@@ -140,6 +138,30 @@ pub(crate) fn plan_traffic(plan: &PlanBuilder<'_>) -> TrafficPlan {
             let nodes = facts.witnesses(node).into_iter().chain([node]);
             orders.probing.extend(nodes.map(|node| node.id.clone()));
         }
+    }
+    orders
+}
+
+/// Returns [`TrafficPlan::uses_legacy_vrrp`]. A group leaves it together, once each of its nodes has
+/// reported that it can. A node without a report may still have an earlier `kitc`.
+fn legacy_vrrp(facts: &Facts<'_>) -> BTreeMap<NodeId, bool> {
+    let mut orders = BTreeMap::new();
+    let ips = facts
+        .spec
+        .groups
+        .values()
+        .filter_map(GroupSpec::floating_ip);
+    for ip in ips {
+        let has_ip = |node: &&Node| {
+            node.address
+                .iter()
+                .any(|own| facts.group_or_removed(own.group()).floating_ip() == Some(ip))
+        };
+        let nodes = || facts.swarm.nodes.iter().filter(has_ip);
+        let reports = || nodes().filter_map(|node| Some((node, facts.traffic_of(node)?)));
+        let any = |value| reports().any(|(_, report)| report.uses_legacy_vrrp == value);
+        let is_legacy = any(None) || (any(Some(true)) && reports().count() < nodes().count());
+        orders.extend(reports().map(|(node, _)| (node.id.clone(), is_legacy)));
     }
     orders
 }

@@ -652,6 +652,8 @@ impl TestCluster {
                     group.readiness = Some(Readiness::default());
                 }
                 if let Some(name) = after("floating-ip") {
+                    let all = vec![kit_model::FloatingIp::new([10, 0, 0, 9].into())];
+                    made.monitoring.floating_ips.insert(name.to_owned(), all);
                     made.groups.get_mut(name).expect("a group").readiness = Some(Readiness {
                         floating_ip: Some([10, 0, 0, 9].into()),
                         ..Readiness::default()
@@ -1118,6 +1120,7 @@ impl TestCluster {
                     is_withdrawn: has("withdrawn"),
                     runs_keepalived: (has("serves") || has("withdrawn"))
                         && !has("without-keepalived"),
+                    uses_legacy_vrrp: (!has("old-kitc")).then(|| has("legacy-vrrp")),
                     ports: ["answers", "silent"].into_iter().filter_map(port).collect(),
                 };
                 self.swarm.traffic.insert(words[1].into(), report);
@@ -1539,6 +1542,9 @@ pub fn render(cluster: &TestCluster, plan: &Plan) -> String {
     for (node, serves) in &plan.traffic.serves {
         let state = if *serves { "open" } else { "closed" };
         let _ = writeln!(text, "readiness port of {node}: {state}");
+    }
+    for (node, _) in plan.traffic.uses_legacy_vrrp.iter().filter(|it| *it.1) {
+        let _ = writeln!(text, "legacy VRRP on {node}");
     }
     if !plan.traffic.probing.is_empty() {
         let nodes = Vec::from_iter(plan.traffic.probing.iter().map(NodeId::as_str)).join(", ");

@@ -109,6 +109,7 @@ impl<'a> Collector<'a> {
             backups: Some(crate::daemons::data_jobs::directories(self.paths).facts()),
             authorized_keys: None,
             floating_ip: None,
+            other_floating_ips: Vec::new(),
         }
     }
 

@@ -57,6 +57,7 @@ impl SimCloud {
             serves: true,
             is_withdrawn: true,
             runs_keepalived: true,
+            uses_legacy_vrrp: Some(false),
             ports: std::collections::BTreeMap::new(),
         };
         (entry.link.up && node.state == NodeState::Ready).then(|| (node.id.clone(), report))
