@@ -76,7 +76,7 @@ groups:
           summary: A port between the nodes of {{ $labels.job }} is closed. Run `kitc status`.
 
       - alert: KitMeshBroken
-        expr: max by (job) (kit_conditions{code=~"KIT7102|KIT7103|KIT7104"}) > 0
+        expr: max by (job) (kit_conditions{code=~"KIT7102|KIT7103|KIT7104|KIT7132|KIT7133"}) > 0
         labels: { severity: critical }
         annotations:
           summary: A node or a task of {{ $labels.job }} gets no requests. Run `kitc status`.

@@ -301,6 +301,19 @@ fn facts_of(report: &Report, out: &mut Exposition) {
         "Nodes of the Swarm that have not reported their facts recently.",
         in_swarm().filter(|member| member.facts.is_none()).count(),
     );
+    out.family(
+        "kit_node_probe_failed",
+        GAUGE,
+        "A probe that a node fails: disk, tasks, ports or overlay; always 1.",
+    );
+    for member in in_swarm() {
+        for probe in member.probes().iter().flat_map(|it| it.failures.keys()) {
+            out.sample(
+                &[("member", member.address.as_str()), ("probe", probe.into())],
+                1,
+            );
+        }
+    }
     let mut nodes: Vec<(&str, &MachineFacts)> = in_swarm()
         .filter_map(|member| Some((member.address.as_str(), member.facts.as_ref()?)))
         .collect();

@@ -29,6 +29,7 @@ mod boot;
 #[path = "../../join/tests/support/certificates.rs"]
 mod certificates;
 mod daemons;
+mod effects;
 mod error;
 mod probe;
 mod traffic;

@@ -11,9 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kit_join::{NodeAnswer, NodeRequest, PORT, ask_as_node};
-use kit_model::{
-    FloatingIp, Generation, MAX_PROBED_PORTS, Readiness, SwarmPort, TrafficOrder, TrafficReport,
-};
+use kit_model::{FloatingIp, Generation, MAX_PROBED_PORTS, Readiness, TrafficOrder, TrafficReport};
 use kit_system::{atomic_file, own_address};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
@@ -97,6 +95,7 @@ pub(crate) struct Sender<'a> {
     pub(crate) certificates: &'a Path,
     pub(crate) managers: &'a [IpAddr],
     pub(crate) runs_keepalived: bool,
+    pub(crate) failed_probe: Option<kit_model::Probe>,
 }
 
 impl Traffic {
@@ -137,8 +136,7 @@ impl Traffic {
     /// # Errors
     /// If the readiness port cannot be opened. The next call tries again.
     pub(crate) async fn step(&mut self, sender: &Sender<'_>) -> Result<(), BindError> {
-        // Docker listens at this port while it is in the Swarm.
-        let is_up = listeners().contains_key(&SwarmPort::GossipTcp.number(0));
+        let is_up = crate::effects::is_in_swarm();
         let is_same = self.generation.replace(sender.generation) == Some(sender.generation);
         if !is_up || !is_same {
             self.answers.clear();
@@ -187,6 +185,7 @@ impl Traffic {
                 generation: sender.generation,
                 serves: self.port.is_open(),
                 runs_keepalived: self.has_keepalived,
+                failed_probe: sender.failed_probe,
                 uses_legacy_vrrp: Some(self.vrrp.is_legacy),
                 is_withdrawn: self.port.is_withdrawn(self.readiness),
                 ports: answers.map(|(port, at)| (*port, at.is_some())).collect(),

@@ -627,6 +627,10 @@ impl Executor {
         }
         swarm.transfers = self.context.host.transfer_reports();
         if let Some(reports) = self.context.host.traffic_reports() {
+            let failing = reports
+                .iter()
+                .filter_map(|(node, it)| Some((node.clone(), it.failed_probe?)));
+            swarm.failing = failing.collect();
             swarm.traffic = reports;
         }
         Ok(Arc::new(swarm))

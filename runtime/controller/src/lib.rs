@@ -31,6 +31,7 @@ mod state_directory;
 mod status_file;
 mod this_machine;
 mod traffic_board;
+mod witness_board;
 
 pub use controller::{Context, Controller, ControllerExit, IfRunning};
 pub use hook::Hooks;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use kit_join::{NodeAnswer, NodeIdentity, NodeRequest, ask_managers};
 use kit_model::{
-    BackupFacts, MachineFacts, Monitoring, NodeContents, NodeId, NotifierState, ProbeTarget,
-    ProbeTargets, Timestamp,
+    BackupFacts, MachineFacts, Monitoring, NodeContents, NodeId, NotifierState, Probe, ProbeTarget,
+    ProbeTargets, Timestamp, WitnessOrder,
 };
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::{atomic_file, private_directory};
@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::traffic_board::TrafficBoard;
+use crate::witness_board::WitnessBoard;
 
 /// Age from which the facts of a node are unknown. A node reports every 20 s.
 const FACTS_LIFETIME: Duration = Duration::from_secs(90);
@@ -110,6 +111,16 @@ impl PublishedMonitor {
         received.is_recent(now).then_some(&received.facts)
     }
 
+    /// Returns [`kit_model::SwarmView::failing`].
+    #[must_use]
+    pub fn failing(&self, now: Timestamp) -> BTreeMap<NodeId, Probe> {
+        let worst = |node| self.facts_of(node, now)?.probes.as_ref()?.worst_failure();
+        self.nodes
+            .keys()
+            .filter_map(|node| Some((node.clone(), worst(node)?)))
+            .collect()
+    }
+
     /// Adds the nodes that have reported only to another manager.
     pub fn fill_from(&mut self, other: Self, now: Timestamp) {
         self.nodes.retain(|_, received| received.is_recent(now));
@@ -134,6 +145,7 @@ pub struct Monitor {
     /// Nodes that have reported as managers.
     managers: Mutex<BTreeSet<NodeId>>,
     notifier: Mutex<NotifierState>,
+    witnesses: Mutex<WitnessBoard>,
     pub(crate) traffic: TrafficBoard,
 }
 
@@ -169,6 +181,8 @@ impl Monitor {
         match request {
             NodeRequest::Facts { group, facts } => {
                 let mut facts = facts.sanitized();
+                let is_manager = sender.is_manager && managers.contains(&from);
+                let witness = self.witness_order(&mut facts, (&sender.node, from), is_manager);
                 if let Some(contents) = facts.contents.take() {
                     self.received
                         .lock()
@@ -190,12 +204,14 @@ impl Monitor {
                     .lock()
                     .nodes
                     .insert(sender.node.clone(), received);
-                if sender.is_manager && managers.contains(&from) {
+                if is_manager {
                     self.managers.lock().insert(sender.node.clone());
                 }
                 NodeAnswer::Facts {
                     prune_images_above: settings.prune_images_above.get(&group).copied(),
-                    probes: self.probes_of(&sender.node, now),
+                    probes: self
+                        .probes_of(&sender.node, now)
+                        .map(|it| ProbeTargets { witness, ..it }),
                     has_repository: settings.has_repository,
                 }
             }
@@ -226,6 +242,19 @@ impl Monitor {
         }
     }
 
+    /// Moves the report of a witness from its `facts` to the board, and returns its order.
+    fn witness_order(
+        &self,
+        facts: &mut MachineFacts,
+        (node, from): (&NodeId, IpAddr),
+        is_manager: bool,
+    ) -> Option<WitnessOrder> {
+        let mut board = self.witnesses.lock();
+        board.add(node.clone(), from, is_manager, facts.witness.take()?);
+        facts.probes.as_mut()?.unreached = board.unreached(node);
+        board.order(node, |other| self.traffic.serve_together(node, other))
+    }
+
     /// Returns the nodes that `sender` probes: the managers, and those that follow it in a ring.
     /// None until a manager has reported the Swarm's port for overlay networks.
     fn probes_of(&self, sender: &NodeId, now: Timestamp) -> Option<ProbeTargets> {
@@ -245,6 +274,7 @@ impl Monitor {
             data_path_port,
             nodes: u32::try_from(nodes.len()).unwrap_or(u32::MAX),
             peers: peers.collect(),
+            witness: None,
         })
     }
 

@@ -60,6 +60,13 @@ impl TrafficBoard {
         }
     }
 
+    /// True if the leader's plan has both nodes in one group with a readiness port.
+    pub(crate) fn serve_together(&self, one: &NodeId, other: &NodeId) -> bool {
+        let board = self.0.lock();
+        let group = |node| board.plan.as_ref()?.groups.get(node);
+        group(one).is_some() && group(one) == group(other)
+    }
+
     /// Returns the reports that have not expired.
     pub(crate) fn reports(&self) -> BTreeMap<NodeId, TrafficReport> {
         let (reports, now) = (&mut self.0.lock().reports, Instant::now());
@@ -129,6 +136,7 @@ mod tests {
             generation: Generation(1),
             serves: false,
             is_withdrawn: true,
+            failed_probe: None,
             runs_keepalived: false,
             uses_legacy_vrrp: None,
             ports: BTreeMap::new(),

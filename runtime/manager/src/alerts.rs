@@ -13,8 +13,8 @@ use kit_model::{
     MAX_OPEN_ALERTS, Now, OperationKind, SentAlerts, SwarmService,
 };
 use kit_operator::findings::{
-    DISK_FULL, FLOATING_IP, NO_NODE, NOT_IN_DNS, NOT_SERVING, PORT_CLOSED, about_address,
-    unheard_warning,
+    DISK_FULL, FLOATING_IP, NO_NODE, NOT_IN_DNS, NOT_SERVING, PORT_CLOSED, PROBE_CODES,
+    about_address, unheard_warning,
 };
 use kit_operator::{BackupReport, ConditionReport, MemberReport, MemberState, MtuCheck, Report};
 use kit_planner::Next;
@@ -391,6 +391,14 @@ fn is_over(key: &str, report: &Report, knows_conditions: bool) -> bool {
         MTU => report.mtu == MtuCheck::Fits,
         _ if kind.starts_with(PORT_CLOSED) => report.ports.is_complete,
         NO_FACTS => has_all_facts(),
+        _ if PROBE_CODES.contains(&kind) => {
+            is_ready
+                && report.services.is_some()
+                && member.is_none_or(|it| {
+                    it.probes()
+                        .is_some_and(|it| it.is_settled && it.failures.is_empty())
+                })
+        }
         DISK_FILLING => disk_is(has_room),
         DISK_FULL => disk_is(|disk| has_room(disk) || disk.bytes.free >= RECOVERED_BYTES),
         _ => is_ready && knows_conditions && report.next != Next::Unknown,

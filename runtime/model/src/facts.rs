@@ -47,6 +47,12 @@ pub struct MachineFacts {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<NetworkFacts>,
     pub mesh: MeshFacts,
+    /// Whether it works. None from earlier versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub probes: Option<crate::ProbeFacts>,
+    /// A manager keeps this only in its memory. None from earlier versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub witness: Option<crate::WitnessReport>,
     /// None unless it knows a floating IP of its group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub floating_ip: Option<FloatingIpFacts>,
@@ -137,6 +143,8 @@ impl MachineFacts {
         self.authorized_keys
             .take_if(|hash| hash.as_str().len() > MAX_TEXT_CHARS);
         self.mesh = self.mesh.sanitized();
+        self.probes = self.probes.map(crate::ProbeFacts::sanitized);
+        self.witness = self.witness.map(crate::WitnessReport::sanitized);
         self.backups = self.backups.map(crate::BackupFacts::sanitized);
         self.contents = self.contents.map(NodeContents::sanitized);
         self

@@ -45,6 +45,7 @@ mod operation;
 mod plain_text;
 mod plan;
 mod policy;
+mod probes;
 mod repository;
 mod resources;
 mod service_guard;
@@ -130,6 +131,10 @@ pub use operation::{Batch, Operation, OperationKind, Phase};
 pub use plain_text::plain_text;
 pub use plan::{BlockedCondition, Condition, Plan, Step, short_duration};
 pub use policy::Policy;
+pub use probes::{
+    Agreement, Endpoint, Probe, ProbeFacts, WITNESSES, WitnessOrder, WitnessReport, WitnessResults,
+    WitnessTargets,
+};
 pub use repository::{Repository, RepositoryError, RepositorySettings};
 pub use resources::Resources;
 pub use service_guard::{Consent, DataLoss, LossKind, ServiceGuard, ServiceHarm, ServiceShortage};

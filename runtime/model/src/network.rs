@@ -259,6 +259,9 @@ pub struct ProbeTargets {
     /// Number of all nodes that report.
     pub nodes: u32,
     pub peers: Vec<ProbeTarget>,
+    /// None from earlier versions.
+    #[serde(default)]
+    pub witness: Option<crate::WitnessOrder>,
 }
 
 /// Node that another one probes.

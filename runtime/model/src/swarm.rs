@@ -60,6 +60,9 @@ pub struct SwarmView {
     /// Recent reports of nodes to the leader.
     #[serde(default)]
     pub traffic: BTreeMap<NodeId, TrafficReport>,
+    /// Nodes that report a failed probe, each with its worst one. They are no room for tasks.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failing: BTreeMap<NodeId, crate::Probe>,
     /// Recent reports of the two nodes of a transfer of data.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub transfers: BTreeMap<NodeId, crate::TransferReport>,

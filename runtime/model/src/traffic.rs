@@ -98,6 +98,9 @@ pub struct TrafficReport {
     pub uses_legacy_vrrp: Option<bool>,
     /// For each port that it has probed at its own address, whether a task accepts connections.
     pub ports: BTreeMap<u16, bool>,
+    /// See [`crate::ProbeFacts::worst_failure`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_probe: Option<crate::Probe>,
 }
 
 /// Answer of a manager to a [`TrafficReport`].
@@ -144,6 +147,8 @@ pub struct TrafficPlan {
     pub taken_ips: BTreeSet<IpAddr>,
     /// See [`TrafficOrder::uses_legacy_vrrp`].
     pub uses_legacy_vrrp: BTreeMap<NodeId, bool>,
+    /// The proven group of each node with a readiness port. Clients expect the same ports of them.
+    pub groups: BTreeMap<NodeId, String>,
     /// See [`TrafficOrder::has_transfer`].
     pub transferring: BTreeSet<NodeId>,
     pub pulls: crate::ImagePulls,

@@ -172,7 +172,7 @@ pub struct Task {
     pub node: Option<NodeId>,
     /// Its state, as its node reported it last. The tasks of a dead node keep theirs.
     pub state: TaskState,
-    /// Docker's reason, for a task that is unplaced or has failed.
+    /// Docker's reason, for a task that is unplaced or has failed. See also [`Self::HANGS`].
     pub error: Option<String>,
     /// Its reservations. During an update, they may differ from those of its service.
     pub reserved: Resources,
@@ -231,6 +231,9 @@ impl Task {
     /// Number of rejections in a row from which waiting does not help. Docker prepares the second task at
     /// once, so a short fault of an overlay network can cause two.
     pub const REJECTIONS_OF_A_LOOP: usize = 3;
+
+    /// Start of the error of a task that its node neither starts nor rejects.
+    pub const HANGS: &str = "its task has been in the state";
 
     /// True if Docker wants it to run.
     #[must_use]

@@ -78,6 +78,7 @@ pub mod findings {
     pub use crate::status::floating_ip::FLOATING_IP;
     pub use crate::status::mesh::{NOT_IN_DNS, NOT_SERVING};
     pub use crate::status::network::{PORT_CLOSED, unheard_warning};
+    pub use crate::status::probes::PROBE_CODES;
 }
 
 /// Result of an operation.

@@ -12,6 +12,7 @@ pub(crate) mod mesh;
 pub(crate) mod mtu;
 pub(crate) mod network;
 mod outputs;
+pub(crate) mod probes;
 pub(crate) mod quorum;
 pub(crate) mod table;
 pub(crate) mod view;
@@ -303,6 +304,9 @@ impl Operator {
         }
         self.check_network(&view, view.committed(), &mut report)
             .await;
+        if let Ok(swarm) = &view.swarm {
+            report.check_probes(swarm);
+        }
         report.health = report.health_of();
         Ok(report)
     }

@@ -395,3 +395,19 @@ fn last_copy_of_a_refused_image_needs_an_approval() {
          workers.2 cannot pull app:1 (toomanyrequests)"
     );
 }
+
+#[test]
+fn node_that_fails_a_probe_is_no_room() {
+    let drain = |failing: &str| {
+        let cluster = cluster(&format!(
+            "node managers.m1 drained; node managers.m2 drained; node managers.m3 drained; swarm-service app 1 running@workers.1; fails {failing} disk"
+        ));
+        let (address, moving) = (&"workers.1".into(), &BTreeSet::new());
+        lines_of(&cluster, Some(ManualDrain { address, moving })).remove(0)
+    };
+    assert_eq!(
+        drain("n-w2"),
+        "Services: 0 stay up; app (1 replica) has room for only 0: workers.1 is drained, and workers.2 fails a probe"
+    );
+    assert!(drain("n-w1").ends_with("is down while it starts on another node"));
+}

@@ -89,10 +89,10 @@ impl Engine {
         let list = async |docker: bollard::Docker| docker.list_containers(Some(options)).await;
         let mut containers = Vec::new();
         for listed in self.send_request(CALL_TIMEOUT, list).await? {
-            if listed
-                .labels
-                .is_some_and(|labels| labels.contains_key(TASK_LABEL))
-            {
+            if listed.labels.is_some_and(|labels| {
+                labels.contains_key(TASK_LABEL)
+                    || labels.contains_key(crate::probe_container::LABEL)
+            }) {
                 continue;
             }
             let id = listed.id.unwrap_or_default();

@@ -17,23 +17,27 @@ pub struct Discovery {
     pub unregistered: BTreeMap<String, String>,
     /// True if one of the networks is encrypted.
     pub is_encrypted: bool,
+    pub endpoints: crate::Endpoints,
 }
 
 impl Engine {
-    /// Compares the local tasks with the tables of their overlay networks.
+    /// Compares the local tasks with the tables of their overlay networks. Each node is also in the
+    /// network with the ID `ingress`.
     ///
     /// # Errors
     /// If Docker does not answer, or a network has just been removed.
-    pub async fn discovery(&self) -> Result<Discovery, EngineError> {
+    pub async fn discovery(&self, ingress: Option<&str>) -> Result<Discovery, EngineError> {
         let containers = self.send_json("/containers/json", None).await?;
         let tasks = || {
             let all = containers.as_array().into_iter().flatten();
             all.filter(|container| container["Labels"][SERVICE_LABEL].is_string())
         };
         let mut found = Discovery::default();
-        for id in BTreeSet::from_iter(tasks().flat_map(networks_of)) {
+        tasks().for_each(|task| found.endpoints.add_task(task));
+        for id in BTreeSet::from_iter(tasks().flat_map(networks_of).chain(ingress)) {
             let path = format!("/networks/{id}?verbose=true");
             let network = self.send_json(&path, None).await?;
+            found.endpoints.add_network(&network);
             found.is_encrypted |= network["Options"].get("encrypted").is_some();
             let attached = tasks().filter(|task| networks_of(task).any(|other| other == id));
             found

@@ -19,6 +19,7 @@ mod contents;
 mod control;
 mod data_services;
 mod discovery;
+mod endpoints;
 mod engine;
 mod engine_facts;
 pub mod failpoints;
@@ -31,6 +32,7 @@ mod names;
 mod on_disk;
 mod options;
 mod overlay;
+mod probe_container;
 mod raft_data;
 mod raft_log;
 mod registry_logins;
@@ -43,6 +45,7 @@ mod workload;
 pub use backup::{Backup, BackupError, BackupOrigin};
 pub use data_services::ServiceDefinition;
 pub use discovery::Discovery;
+pub use endpoints::Endpoints;
 pub use engine::{
     DEFAULT_SOCKET, Engine, EngineError, SocketError, docker_client, engine_socket,
     is_no_leader_error,

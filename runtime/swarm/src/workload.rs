@@ -413,6 +413,19 @@ fn rejected_slots(tasks: &[models::Task]) -> u32 {
     slots.map(is_loop).map(u32::from).sum()
 }
 
+/// Describes a task that has stayed on its node in an early state `since` then. Docker has no timeout
+/// and no error for that.
+fn hang_of(state: models::TaskState, since: Timestamp) -> Option<String> {
+    let minutes = match state {
+        models::TaskState::ASSIGNED | models::TaskState::ACCEPTED => 2,
+        // This includes the pull of its image.
+        models::TaskState::PREPARING => 30,
+        _ => return None,
+    };
+    (Timestamp::now().duration_since(since) > SignedDuration::from_mins(minutes))
+        .then(|| format!("{} {state} for more than {minutes} minutes", Task::HANGS))
+}
+
 /// Converts the tasks of one service, the oldest first.
 fn tasks_of(tasks: Vec<models::Task>) -> Vec<Task> {
     use models::TaskState as Docker;
@@ -446,7 +459,8 @@ fn tasks_of(tasks: Vec<models::Task>) -> Vec<Task> {
         // A container that exits with 0 is restarted like one that fails.
         let has_exited = state == Some(TaskState::Failed) || status.state == Some(Docker::COMPLETE);
         *failures = if has_exited { *failures + 1 } else { 0 };
-        let error = error.map(|error| {
+        let hang = || hang_of(status.state?, time_of(&task.updated_at)?).filter(|_| is_wanted);
+        let error = error.or_else(hang).map(|error| {
             error
                 .chars()
                 .filter(|it| !it.is_control())
@@ -539,6 +553,24 @@ mod tests {
 
     fn service(mode: &Value, template: &Value) -> Value {
         json!({ "ID": "s", "Spec": { "Name": "web", "Mode": mode, "TaskTemplate": template } })
+    }
+
+    #[tokio::test]
+    async fn task_that_stays_accepted_gets_an_error() {
+        for (state, age, hangs) in [
+            ("accepted", 1, false),
+            ("accepted", 3, true),
+            ("preparing", 3, false),
+            ("running", 99, false),
+        ] {
+            let at = (Timestamp::now() - SignedDuration::from_mins(age)).to_string();
+            let task = json!({
+                "ServiceID": "s", "NodeID": "b", "UpdatedAt": at,
+                "DesiredState": "running", "Status": { "State": state },
+            });
+            let web = read(replicated(&json!({})), &[task]).await;
+            assert_eq!(web.tasks[0].error.is_some(), hangs, "{state}");
+        }
     }
 
     #[tokio::test]

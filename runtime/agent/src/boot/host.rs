@@ -305,6 +305,7 @@ impl Installation<'_> {
             setup::DONE,
             maintenance::SCRIPT,
             super::ingress::PENDING,
+            crate::effects::REACHED_PORTS,
             REVISION,
             secrets::OF_CLUSTER,
             secrets::IN_SWARM,

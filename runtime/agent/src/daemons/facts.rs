@@ -20,6 +20,7 @@ use self::collector::Collector;
 use super::operator_keys::OperatorKeys;
 use super::{data_jobs, images, transfers};
 use crate::boot::{BootPaths, Steps, document_of};
+use crate::effects::Effects;
 use crate::error::BootError;
 use crate::traffic::floating_ip::{self, Keepalived};
 use crate::traffic::{Sender, Traffic};
@@ -61,6 +62,7 @@ pub async fn report_facts(paths: BootPaths, events: Arc<dyn EventSink>) -> Resul
     let (known_managers, managers) = watch::channel(document.manager_ips.clone());
     let steps = || Steps::new(&document.address, &*events);
     let keys = OperatorKeys::default();
+    let (effects, engine) = (Effects::new(), Engine::at(&paths.socket));
     let keepalived = paths.keepalived();
     let (order_ip, wanted_ip) = watch::channel(None);
     let (report_ip, ip_state) = watch::channel(Vec::new());
@@ -68,11 +70,12 @@ pub async fn report_facts(paths: BootPaths, events: Arc<dyn EventSink>) -> Resul
     let (has_repository, has_transfer) = (orders.backups.subscribe(), orders.transfer.subscribe());
     let warn = |why| steps().warn("floating-ip", why);
     tokio::select! {
-        () = send_facts(&paths, &document, steps(), &known_managers, &keys, ip_state, &orders) => {}
+        () = send_facts(&paths, &document, steps(), &known_managers, (&keys, &effects), ip_state, &orders) => {}
         () = data_jobs::follow_schedule(&paths, steps(), has_repository) => {}
-        () = follow_traffic(&paths, steps(), &managers, &keys, &keepalived, &order_ip, &orders) => {}
+        () = follow_traffic(&paths, steps(), &managers, (&keys, &effects), &keepalived, &order_ip, &orders) => {}
         () = orders.images.follow(&paths, &managers) => {}
         () = transfers::follow(&paths, steps(), &managers, has_transfer) => {}
+        () = effects.run(&engine, &paths.program) => {}
         () = keepalived.follow(wanted_ip, &report_ip, warn) => {}
     }
     Ok(())
@@ -83,7 +86,7 @@ async fn follow_traffic(
     paths: &BootPaths,
     steps: Steps<'_>,
     managers: &watch::Receiver<Vec<IpAddr>>,
-    keys: &OperatorKeys,
+    (keys, effects): (&OperatorKeys, &Effects),
     keepalived: &Keepalived,
     floating_ip: &watch::Sender<Option<floating_ip::Wanted>>,
     orders: &Orders,
@@ -100,6 +103,7 @@ async fn follow_traffic(
                 certificates: &paths.state.join("swarm/certificates"),
                 managers: &managers,
                 runs_keepalived: keepalived.is_running(),
+                failed_probe: effects.facts().worst_failure(),
             };
             let error = traffic.step(&sender).await.err().map(|it| it.to_string());
             if let Some(why) = error.as_ref().filter(|_| error != failure) {
@@ -135,12 +139,13 @@ async fn send_facts(
     document: &BootDocument,
     mut steps: Steps<'_>,
     known_managers: &watch::Sender<Vec<IpAddr>>,
-    keys: &OperatorKeys,
+    (keys, effects): (&OperatorKeys, &Effects),
     mut floating_ip: watch::Receiver<Vec<floating_ip::State>>,
     orders: &Orders,
 ) {
     let engine = Engine::at(&paths.socket);
-    let mut collector = Collector::start(paths, document, &engine, &steps);
+    let mut collector = Collector::start(paths, document, &engine, effects, &steps);
+    let mut findings = effects.changes();
     let (mut pruned, mut was_heard) = (None, true);
     let begun = Instant::now();
     let mut image_report = orders.images.report.subscribe();
@@ -151,6 +156,7 @@ async fn send_facts(
             known_managers.send_replace(known);
         }
         let managers = known_managers.borrow().clone();
+        findings.mark_unchanged();
         let mut facts = collector.facts(&managers, &mut steps).await;
         facts.authorized_keys = keys.hash();
         let states = floating_ip.borrow_and_update().clone();
@@ -195,8 +201,9 @@ async fn send_facts(
         sleep(FIRST_REPORTS_EVERY).await;
         tokio::select! {
             () = sleep_until(sent_at + REPORT_EVERY) => {}
-            // The status names a new holder of the floating IP without delay.
+            // The status names a new holder of a floating IP, or a failed probe, without delay.
             _ = floating_ip.changed() => {}
+            _ = findings.changed() => {}
             // A drain may wait for this pull.
             _ = image_report.changed() => {}
         }

@@ -1106,6 +1106,7 @@ async fn only_a_listed_node_gets_the_keys_of_the_operators() {
             generation: Generation(4),
             serves: false,
             is_withdrawn: false,
+            failed_probe: None,
             runs_keepalived: false,
             uses_legacy_vrrp: None,
             ports: BTreeMap::new(),

@@ -425,3 +425,24 @@ fn data_without_a_backup_is_an_alert_only_with_a_repository() {
         "a new leader has no facts yet"
     );
 }
+
+#[test]
+fn failed_probe_ends_only_with_a_settled_report_of_its_node() {
+    let (mut sender, mut member) = (Sender::new(), worker(MemberState::Ready));
+    let key = format!("{} workers.w1", PROBE_CODES[1]);
+    sender
+        .sent
+        .record(&key, Some("read-only".to_owned()), Timestamp::ZERO);
+    assert_eq!(sender.sees(&[member.clone()], 200), NOTHING);
+    for (is_settled, expected) in [(false, &[][..]), (true, &["Resolved: read-only"])] {
+        let probes = Some(kit_model::ProbeFacts {
+            is_settled,
+            ..Default::default()
+        });
+        member.facts = Some(MachineFacts {
+            probes,
+            ..MachineFacts::default()
+        });
+        assert_eq!(sender.sees(&[member.clone()], 200), expected);
+    }
+}

@@ -15,15 +15,16 @@ use crate::{ClusterView, ConditionReport, MemberReport, Operator, Report, Result
 pub const DISK_FULL: &str = "KIT7100";
 
 impl Operator {
-    /// [`Self::view`] with the containers and volumes that the nodes have reported.
+    /// [`Self::view`] with the containers, volumes and failed probes that the nodes have reported.
     pub(crate) async fn view_with_contents(
         &self,
         spec: Option<&kit_model::Spec>,
     ) -> Result<ClusterView> {
         let mut view = self.view(spec).await?;
-        let contents = self.read_monitor(&view, &mut []).await.contents();
+        let monitor = self.read_monitor(&view, &mut []).await;
         if let Ok(swarm) = &mut view.swarm {
-            swarm.add_contents(contents);
+            swarm.add_contents(monitor.contents());
+            swarm.failing = monitor.failing(view.at.wall);
         }
         Ok(view)
     }

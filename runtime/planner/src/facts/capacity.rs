@@ -254,6 +254,7 @@ impl<'a> Capacity<'a> {
         let stays = |node: &&Node| {
             let mut address = node.address.iter();
             leaving.iter().all(|other| other.id != node.id)
+                && !self.facts.swarm.failing.contains_key(&node.id)
                 && address.all(|address| self.facts.state.intent(address).is_none())
         };
         let others = self

@@ -103,6 +103,11 @@ pub(crate) fn plan_traffic(plan: &PlanBuilder<'_>) -> TrafficPlan {
         };
         let operation = facts.state.intent(address);
         let has_readiness = facts.group_or_removed(address.group()).readiness.is_some();
+        if has_readiness {
+            orders
+                .groups
+                .insert(node.id.clone(), address.group().to_owned());
+        }
         let mut machines = facts.observed.member(address).live();
         let machine = machines
             .find(|machine| Some(machine.ownership.generation) == node.generation)
@@ -182,30 +187,70 @@ fn awaits_next_holder(plan: &PlanBuilder<'_>, node: &Node) -> bool {
 }
 
 /// True if a node must leave the floating IP of its group to another one: it is drained or
-/// paused, or it lacks a task with a port of the host. The other node runs all such tasks that
-/// this one does, so one node always keeps its port open. A removed node needs a standby itself.
+/// paused, it lacks a task with a port of the host, or it fails a probe. No two nodes are better than
+/// each other, so one always keeps its port open. A removed node needs a standby itself.
 fn has_better_peer(plan: &PlanBuilder<'_>, node: &Node) -> bool {
     let facts = plan.facts;
     let Some(ip) = facts.floating_ip_of(node) else {
-        return false;
+        return leaves_load_balancer(facts, node);
     };
     facts.reads_tasks.set(true);
     let services = facts.swarm.workload.services().iter();
     let proxies = Vec::from_iter(services.filter(|service| has_host_port(service)));
-    let has_all_and_more = |peer: &Node| {
+    let failure = |it: &Node| facts.swarm.failing.get(&it.id);
+    let serves_more = |peer: &Node| {
         let only_on = |one, other| {
             let services = proxies.iter();
             services.filter(move |service| runs(service, one) && !runs(service, other))
         };
-        only_on(node, peer).next().is_none()
-            && only_on(peer, node).any(|service| service.fits(node))
+        let has_all = only_on(node, peer).next().is_none();
+        match (fails_requests(facts, node), fails_requests(facts, peer)) {
+            (false, true) => false,
+            (true, false) => has_all || proxies.iter().any(|it| runs(it, node) && runs(it, peer)),
+            _ => {
+                has_all
+                    && (failure(peer) < failure(node)
+                        || only_on(peer, node).any(|service| service.fits(node)))
+            }
+        }
     };
     facts.peers(node, ip).any(|peer| {
         peer.availability == Availability::Active
             && !facts.spec.removes(peer)
             && plan.is_standby(peer)
-            && (node.availability != Availability::Active || has_all_and_more(peer))
+            && (node.availability != Availability::Active || serves_more(peer))
     })
+}
+
+fn fails_requests(facts: &Facts<'_>, node: &Node) -> bool {
+    facts
+        .swarm
+        .failing
+        .get(&node.id)
+        .is_some_and(|probe| probe.fails_requests())
+}
+
+/// True if a node fails requests, and at least half of its group serves them. Fewer nodes might not
+/// bear the load, and a fault of most nodes is rarely theirs.
+fn leaves_load_balancer(facts: &Facts<'_>, node: &Node) -> bool {
+    let Some(own) = node
+        .address
+        .as_ref()
+        .filter(|_| fails_requests(facts, node))
+    else {
+        return false;
+    };
+    let group = || {
+        facts
+            .swarm
+            .nodes
+            .iter()
+            .filter(|it| it.address.iter().any(|it| it.group() == own.group()))
+    };
+    let serves = |it: &&Node| {
+        !fails_requests(facts, it) && facts.traffic_of(it).is_some_and(|report| report.serves)
+    };
+    group().filter(serves).count() * 2 >= group().count()
 }
 
 /// True if a global service publishes a port with `mode: host`, and its task on the node of this

@@ -30,6 +30,8 @@ pub struct ServiceHealth<'a> {
     by_node: BTreeMap<&'a NodeId, u32>,
     /// Nodes that accept its tasks.
     destinations: Vec<&'a Node>,
+    /// See [`SwarmView::failing`]. Docker still gives them tasks.
+    failing: &'a BTreeMap<NodeId, kit_model::Probe>,
     /// Memory and CPUs that the tasks of all services leave on each node.
     free: Arc<BTreeMap<&'a NodeId, Resources>>,
 }
@@ -61,7 +63,7 @@ pub fn service_health<'a>(
         .iter()
         .filter(|service| service.mode != ServiceMode::Job);
     long_running
-        .map(|service| ServiceHealth::count(service, &serving, Arc::clone(&free)))
+        .map(|service| ServiceHealth::count(service, &serving, &swarm.failing, Arc::clone(&free)))
         .collect()
 }
 
@@ -103,6 +105,7 @@ impl<'a> ServiceHealth<'a> {
     fn count(
         service: &'a SwarmService,
         serving: &BTreeMap<&'a NodeId, &'a Node>,
+        failing: &'a BTreeMap<NodeId, kit_model::Probe>,
         free: Arc<BTreeMap<&'a NodeId, Resources>>,
     ) -> Self {
         let is_serving = |task: &Task| {
@@ -141,6 +144,7 @@ impl<'a> ServiceHealth<'a> {
             coming: count(tasks().filter(is_coming)),
             by_node,
             destinations: serving.values().copied().filter(accepts).collect(),
+            failing,
             free,
         }
     }
@@ -271,6 +275,17 @@ impl<'a> ServiceHealth<'a> {
         self.destinations.iter().copied()
     }
 
+    /// Returns a member that would get its tasks from a source, and fails a probe.
+    pub(crate) fn failing_destination(
+        &self,
+        is_source: impl Fn(&Node) -> bool,
+    ) -> Option<&'a kit_model::Address> {
+        self.destinations()
+            .find(|node| self.failing.contains_key(&node.id) && !is_source(node))?
+            .address
+            .as_ref()
+    }
+
     /// Nodes that accept another task of it. The host ports of other services do not count here.
     pub(crate) fn destinations_with_room(&self) -> impl Iterator<Item = &'a Node> {
         self.destinations()
@@ -279,6 +294,9 @@ impl<'a> ServiceHealth<'a> {
 
     /// Number of its tasks that `node` can hold, with those that it has.
     fn places_on(&self, node: &Node) -> u32 {
+        if self.failing.contains_key(&node.id) {
+            return self.tasks_on(&node.id);
+        }
         let free = self.free.get(&node.id).copied().unwrap_or_default();
         free.room_for(self.service.reserved)
             .saturating_add(self.tasks_on(&node.id))
@@ -387,6 +405,11 @@ impl<'a> ServiceHealth<'a> {
                 .saturating_add(self.tasks_on_paused_nodes())
             && room < replicas
         {
+            if let Some(failing) = self.failing_destination(is_removed) {
+                return Some(format!(
+                    "{failing} fails a probe, so the remaining nodes take {room} of its {replicas} tasks"
+                ));
+            }
             let limit = match (self.service.reserved, self.service.max_per_node) {
                 (Resources::NONE, _) => "host port or `max_replicas_per_node`".to_owned(),
                 (reserved, None) => format!("reservation of {reserved}"),

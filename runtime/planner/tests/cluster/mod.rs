@@ -1107,6 +1107,11 @@ impl TestCluster {
                 self.state = next.expect("an allowed change");
             }
             "swarm-service" => self.add_swarm_service(&words[1..]),
+            // `fails NODE ports`
+            "fails" => {
+                let probe = serde_json::from_value(words[2].into()).expect("a probe");
+                self.swarm.failing.insert(words[1].into(), probe);
+            }
             // `traffic NODE gen 4 serves withdrawn answers 8080 silent 8081`
             "traffic" => {
                 let port = |word| {
@@ -1118,6 +1123,7 @@ impl TestCluster {
                     ),
                     serves: has("serves"),
                     is_withdrawn: has("withdrawn"),
+                    failed_probe: None,
                     runs_keepalived: (has("serves") || has("withdrawn"))
                         && !has("without-keepalived"),
                     uses_legacy_vrrp: (!has("old-kitc")).then(|| has("legacy-vrrp")),

@@ -11,7 +11,7 @@ use itertools::Itertools as _;
 use kit_model::{
     BootDocument, DiskFacts, MachineFacts, MeshFacts, NetworkFacts, NodeContents, ProbeTargets,
 };
-use kit_swarm::{Engine, data_path_on_disk, output_within};
+use kit_swarm::{Endpoints, Engine, data_path_on_disk, output_within};
 use kit_system::{mounts, own_address};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -21,6 +21,7 @@ use crate::boot::disk::{room_to_grow, usage};
 use crate::boot::maintenance::requires_reboot;
 use crate::boot::new_cluster::DOCKER_STATE;
 use crate::boot::{BootPaths, Steps};
+use crate::effects::{Effects, Offers, REACHED_PORTS};
 use crate::probe::Prober;
 use crate::traffic::mesh;
 
@@ -40,6 +41,10 @@ pub(super) struct Collector<'a> {
     document: &'a BootDocument,
     engine: &'a Engine,
     prober: Prober,
+    effects: &'a Effects,
+    offers: Offers<'a>,
+    /// ID of the network of the routing mesh, until Docker fails to describe it.
+    ingress: Option<String>,
     /// Directories with Docker's data.
     directories: Vec<PathBuf>,
     /// Time and result of the last `needs-restarting`.
@@ -58,6 +63,7 @@ impl<'a> Collector<'a> {
         paths: &'a BootPaths,
         document: &'a BootDocument,
         engine: &'a Engine,
+        effects: &'a Effects,
         steps: &Steps<'_>,
     ) -> Self {
         let (prober, refusal) = Prober::start();
@@ -70,6 +76,9 @@ impl<'a> Collector<'a> {
             document,
             engine,
             prober,
+            effects,
+            offers: Offers::new(effects, paths.file(REACHED_PORTS)),
+            ingress: None,
             directories: vec![paths.state.clone()],
             packages_checked: None,
             needs_restart: false,
@@ -92,11 +101,15 @@ impl<'a> Collector<'a> {
             self.prober.set_data_path_port(settings.port());
         }
         let data_path_ip = self.data_path_ip();
+        let (mesh, endpoints) = self.mesh().await;
+        let own = managers.iter().find_map(|ip| own_address::toward(*ip));
         MachineFacts {
             reboot_required: self.requires_reboot().await,
             disks: self.disks().await,
             contents: self.contents(steps).await,
-            mesh: self.mesh().await,
+            witness: Some(self.offers.report(endpoints, own, &mesh).await),
+            probes: Some(self.effects.facts()),
+            mesh,
             kernel: rustix::system::uname().release().to_string_lossy().into(),
             docker: self.engine.version().await.ok().flatten(),
             kitc: env!("CARGO_PKG_VERSION").to_owned(),
@@ -119,6 +132,12 @@ impl<'a> Collector<'a> {
         targets: &[(IpAddr, ProbeTargets)],
         asked_at: Instant,
     ) -> NetworkFacts {
+        // A controller that has just started knows fewer nodes.
+        let best_first = targets
+            .iter()
+            .filter_map(|(_, it)| it.witness.as_ref())
+            .sorted_by_key(|it| std::cmp::Reverse(it.targets.len()));
+        self.offers.conclude(best_first.as_slice());
         self.prober.round(targets, asked_at).await;
         self.prober.facts(self.data_path_ip())
     }
@@ -133,7 +152,18 @@ impl<'a> Collector<'a> {
             self.directories
                 .extend(storage.has_containerd_store.then(|| CONTAINERD_DATA.into()));
         }
-        disks(&self.directories)
+        let disks = disks(&self.directories);
+        // One write for each file system. The volumes may have their own.
+        let volumes = self.directories.first().map(|root| root.join("volumes"));
+        let device = |path: &PathBuf| fs::metadata(path).ok().map(|it| it.dev());
+        let written = self
+            .directories
+            .iter()
+            .cloned()
+            .chain(volumes)
+            .unique_by(device);
+        self.effects.directories.send_replace(written.collect());
+        disks
     }
 
     fn unused_volume_bytes(&self) -> u64 {
@@ -175,20 +205,26 @@ impl<'a> Collector<'a> {
         self.contents.clone()
     }
 
-    async fn mesh(&mut self) -> MeshFacts {
+    async fn mesh(&mut self) -> (MeshFacts, Endpoints) {
         let mut mesh = MeshFacts {
             lacks_ipvs: mesh::lacks_ipvs().await,
             unrouted: mesh::unrouted_ports().await,
             ..MeshFacts::default()
         };
-        if let Ok(discovery) = self.engine.discovery().await {
+        let ingress = match self.ingress.take() {
+            None => self.engine.ingress_id().await.unwrap_or_default(),
+            known => known,
+        };
+        let mut endpoints = Endpoints::default();
+        if let Ok(discovery) = self.engine.discovery(ingress.as_deref()).await {
+            (self.ingress, endpoints) = (ingress, discovery.endpoints);
             self.prober.uses_esp = discovery.is_encrypted;
             // A task is entered a moment after its start, so it must be missing twice.
             let mut missing = std::mem::replace(&mut self.unregistered, discovery.unregistered);
             missing.retain(|task, _| self.unregistered.contains_key(task));
             mesh.unregistered = missing.into_values().collect();
         }
-        mesh.sanitized()
+        (mesh.sanitized(), endpoints)
     }
 }
 

@@ -164,7 +164,11 @@ fn effect_of_eviction(
         None if is_global => return effect_of_move(health, lost, ""),
         None if waits => format!("({size}) waits for its data for as long as {cause}"),
         None if let Some(places) = places.filter(|places| *places < expected(health)) => {
-            format!("({size}) has room for only {places}: {cause}")
+            let failing = health.failing_destination(|node| node.id == first.id);
+            let failing = failing
+                .map(|it| format!(", and {it} fails a probe"))
+                .unwrap_or_default();
+            format!("({size}) has room for only {places}: {cause}{failing}")
         }
         None if is_drain && health.service.starts_first() => return None,
         None => return effect_of_move(health, at_a_time, ""),
@@ -244,6 +248,20 @@ fn effect_of_rivals(
         rival.name
     );
     Some((effect, false))
+}
+
+/// Describes a service that lacks room during an update, because a node fails a probe.
+fn effect_of_failing_node(
+    health: &ServiceHealth<'_>,
+    leaving: &[&Node],
+    new_nodes: usize,
+) -> Option<String> {
+    let moves = health.service.mode != ServiceMode::Global;
+    leaving.iter().filter(|node| moves && health.tasks_on(&node.id) > 0).find_map(|node| {
+let failing = health.failing_destination(|it| it.id == node.id)?;
+let (places, address) = (health.places(|it| it.id != node.id, new_nodes), node.address.as_ref()?);
+(places < expected(health)).then(|| format!("({}) has room for only {places} during the update of {address}: {failing} fails a probe", size_of(health)))
+})
 }
 
 /// True if the update of `node` creates the new machine before it drains this one.
@@ -370,6 +388,9 @@ fn effect_on(
         let effect = format!(
             "({size}, {reserved} each) has room for only {places} during the update of {address}"
         );
+        return Some((effect, false));
+    }
+    if let Some(effect) = effect_of_failing_node(health, leaving, usize::from(has_successors)) {
         return Some((effect, false));
     }
     // The tasks of the first node crowd on the others, and a later drain takes them together.

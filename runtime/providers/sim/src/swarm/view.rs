@@ -56,6 +56,7 @@ impl SimCloud {
             generation: entry.generation,
             serves: true,
             is_withdrawn: true,
+            failed_probe: None,
             runs_keepalived: true,
             uses_legacy_vrrp: Some(false),
             ports: std::collections::BTreeMap::new(),

@@ -1,0 +1,282 @@
+//! Nodes that are ready and do not work: their failed probes, and the tasks that they do not start.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kit_model::{
+    Address, Availability, Finding, Kitc, Node, NodeId, Probe, ProbeFacts, ServiceMode,
+    SwarmService, SwarmView, Task, TaskState, plain_text,
+};
+
+use super::facts::DISK_FULL;
+use super::mesh::NOT_SERVING;
+use super::network::by_node;
+use crate::{ConditionReport, MemberReport, Report};
+
+/// Code of each [`Probe`], in their order.
+pub const PROBE_CODES: [&str; 4] = ["KIT7130", "KIT7131", "KIT7132", "KIT7133"];
+
+/// Number of tasks of one service that a node must have failed to start. Docker remembers four.
+const FAILED_STARTS: usize = 3;
+
+/// Words of a failure, and its likely cause. The first match counts. They only explain a failure.
+#[rustfmt::skip]
+const CAUSES: &[(Probe, &str, &str)] = &[
+    (Probe::Disk, "read-only", "the kernel has stopped writing after an error of the disk"),
+    (Probe::Disk, "no space", "the disk is full"),
+    (Probe::Disk, "quota", "the disk is full"),
+    (Probe::Disk, "hangs", "the disk is frozen, detached or overloaded"),
+    (Probe::Disk, "", "the disk or its file system is damaged"),
+    (Probe::Tasks, "no such image", "the node cannot pull the image"),
+    (Probe::Tasks, "invalid mount", "a directory is missing on the node"),
+    (Probe::Tasks, "already in use", "another program has the port or the address"),
+    (Probe::Tasks, "already allocated", "another container has the port"),
+    (Probe::Tasks, "logging", "Docker's log driver does not work"),
+    (Probe::Tasks, "no space", "a disk or /run is full"),
+    (Probe::Tasks, "iptables", "a reload of the firewall has removed Docker's rules"),
+    (Probe::Tasks, "network", "Docker's networks on the node are stale or full"),
+    (Probe::Tasks, "not answer", "Docker or containerd hangs"),
+    (Probe::Tasks, Task::HANGS, "Docker waits for a disk, a mount or a registry"),
+    (Probe::Tasks, "", "runc or containerd is broken, or the host has reached a limit"),
+    (Probe::Overlay, "", "the network card computes wrong checksums for VXLAN, or a firewall drops it"),
+    (Probe::Ports, " is 0", "a file in /etc/sysctl.d, or a network manager, has turned forwarding off"),
+    (Probe::Ports, "refused", "the task no longer listens, or a firewall rejects the port"),
+    (Probe::Ports, "", "a firewall drops forwarded packets, or has removed Docker's rules"),
+];
+
+impl MemberReport {
+    /// Returns the results of its probes. None if it has not reported any.
+    #[must_use]
+    pub fn probes(&self) -> Option<&ProbeFacts> {
+        self.facts.as_ref()?.probes.as_ref()
+    }
+
+    fn fails(&self, probe: Probe) -> bool {
+        self.probes()
+            .is_some_and(|it| it.failures.contains_key(&probe))
+    }
+
+    /// True if it is ready, and no person works on it.
+    fn must_work(&self) -> bool {
+        self.is_ready() && !self.is_paused()
+    }
+
+    /// True if another condition names the cause of a failed probe.
+    fn has_explanation(&self, probe: Probe) -> bool {
+        let has = |code| self.conditions.iter().any(|it| it.code == code);
+        match probe {
+            Probe::Disk => has(DISK_FULL),
+            Probe::Tasks => has(DISK_FULL) || self.fails(Probe::Disk),
+            Probe::Ports => has(NOT_SERVING),
+            Probe::Overlay => false,
+        }
+    }
+
+    /// Returns the nodes to which a port of overlay networks is closed.
+    fn closed_to(&self) -> impl Iterator<Item = &NodeId> {
+        let closed = self.network().into_iter().flat_map(|it| &it.closed);
+        closed
+            .filter(|(port, _)| !port.is_only_on_managers())
+            .flat_map(|(_, nodes)| nodes)
+    }
+}
+
+impl Report {
+    /// Adds a condition for each failed probe. The members must have their other conditions.
+    pub(super) fn check_probes(&mut self, swarm: &SwarmView) {
+        let members = by_node(&self.members);
+        let mut found = Vec::new();
+        let services = swarm.workload.services();
+        let mut starts = failed_starts(swarm);
+        for node in &swarm.nodes {
+            let member = members.get(&node.id).filter(|it| it.must_work());
+            let Some((member, probes)) = member.and_then(|it| Some((it, it.probes()?))) else {
+                continue;
+            };
+            let mut failures = probes.failures.clone();
+            if let Some(why) = starts.remove(&node.id) {
+                failures.entry(Probe::Tasks).or_insert(why);
+            }
+            for (other, (network, error)) in &probes.unreached {
+                if let Some(other) = members
+                    .get(other)
+                    .filter(|it| it.must_work() && !it.fails(Probe::Overlay))
+                {
+                    let why = format!("network {network}, to {}: {error}", other.address);
+                    failures.entry(Probe::Overlay).or_insert(why);
+                }
+            }
+            failures.retain(|probe, _| match probe {
+                Probe::Ports => !services.iter().any(|it| replaces_port(it, node)),
+                Probe::Overlay => !self.has_closed_port(member, node),
+                Probe::Tasks | Probe::Disk => true,
+            } && !member.has_explanation(*probe));
+            found.extend(
+                failures
+                    .iter()
+                    .map(|(probe, why)| condition(&member.address, *probe, why)),
+            );
+        }
+        for condition in found {
+            if let Some(member) = self
+                .members
+                .iter_mut()
+                .find(|it| condition.address.as_ref() == Some(&it.address))
+            {
+                member.conditions.push(condition);
+            }
+        }
+    }
+
+    /// True if the status names a closed port from or to a member.
+    fn has_closed_port(&self, member: &MemberReport, node: &Node) -> bool {
+        let mut targets = self.members.iter().flat_map(MemberReport::closed_to);
+        !self.ports.closed.is_empty()
+            && (member.closed_to().next().is_some() || targets.any(|it| *it == node.id))
+    }
+}
+
+/// True if a task with a port of the host stops or starts on `node`. It may close the port early.
+fn replaces_port(service: &SwarmService, node: &Node) -> bool {
+    service.ports.iter().any(|port| !port.is_ingress)
+        && service.tasks.iter().any(|task| {
+            task.node.as_ref() == Some(&node.id)
+                && matches!(task.state, TaskState::Stopping | TaskState::Starting)
+        })
+}
+
+/// Returns one [`failed_start`] for each node that has any.
+fn failed_starts(swarm: &SwarmView) -> BTreeMap<&NodeId, String> {
+    let mut found = BTreeMap::new();
+    for service in swarm.workload.services() {
+        let with_error = service.tasks.iter().filter(|task| task.error.is_some());
+        let nodes = BTreeSet::from_iter(with_error.filter_map(|task| task.node.as_ref()));
+        found.extend(
+            nodes
+                .into_iter()
+                .filter_map(|id| Some((id, failed_start(service, swarm.node(id)?)?))),
+        );
+    }
+    found
+}
+
+/// Describes a task that hangs on `node`, or a service that keeps failing to start only there. The
+/// container of the probe has no network, image or mount that could cause this.
+fn failed_start(service: &SwarmService, node: &Node) -> Option<String> {
+    let here = || {
+        service
+            .tasks
+            .iter()
+            .filter(|task| task.node.as_ref() == Some(&node.id))
+    };
+    let errors = || here().filter_map(|task| task.error.as_deref());
+    let last = errors().next_back()?;
+    let describe = |error| {
+        format!(
+            "service {}: {}",
+            service.name,
+            plain_text(error, usize::MAX)
+        )
+    };
+    if let Some(hang) = errors().find(|error| error.starts_with(Task::HANGS)) {
+        return Some(describe(hang));
+    }
+    let count = |state| service.tasks.iter().filter(|it| it.state == state).count();
+    let running = count(TaskState::Running);
+    let is_wanted = match service.mode {
+        ServiceMode::Replicated(replicas) => {
+            running + count(TaskState::Starting) + count(TaskState::Unplaced) < replicas as usize
+        }
+        ServiceMode::Global => true,
+        ServiceMode::Job => false,
+    };
+    // In a rollout, the tasks on other nodes may have another version.
+    let runs_elsewhere = running > 0 && !service.is_updating && service.hazard.is_none();
+    // A program that has run and exited is a matter of its service, and so is one that a reboot ended.
+    let is_refusal =
+        |error: &&str| !error.starts_with("task: ") && !error.starts_with("No such container");
+    let keeps_failing = here()
+        .all(|it| matches!(it.state, TaskState::Failed | TaskState::Restarting))
+        && errors().rev().take_while(is_refusal).count() >= FAILED_STARTS;
+    let fits = node.availability == Availability::Active && service.fits(node);
+    (is_wanted && fits && runs_elsewhere && keeps_failing).then(|| describe(last))
+}
+
+fn condition(address: &Address, probe: Probe, why: &str) -> ConditionReport {
+    let (code, words) = (PROBE_CODES[probe as usize], why.to_lowercase());
+    let effect = match probe {
+        Probe::Tasks => "tasks do not start on it",
+        Probe::Disk => "it cannot write to Docker's disk",
+        Probe::Overlay => "TCP does not pass an overlay network",
+        Probe::Ports => "a published port does not answer",
+    };
+    let command = match probe {
+        Probe::Disk => Kitc::Drain(address.into()),
+        Probe::Ports if words.contains("ip_forward is 0") => {
+            Kitc::ssh(address, ["sudo", "sysctl", "-w", "net.ipv4.ip_forward=1"])
+        }
+        _ => Kitc::Explain(code.into()),
+    };
+    let cause = CAUSES
+        .iter()
+        .find(|it| it.0 == probe && words.contains(it.1));
+    let problem = format!("{effect}: {why}");
+    ConditionReport {
+        address: Some(address.clone()),
+        message: Finding {
+            problem: problem.clone(),
+            advice: cause
+                .map(|it| format!("Likely cause: {}", it.2))
+                .unwrap_or_default(),
+        },
+        ..ConditionReport::urgent(code, problem, Some(command))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Returns the finding for a global service with three failed tasks on `n1`, and one `other` task.
+    fn finding(error: &str, other: (&str, TaskState)) -> Option<String> {
+        let task = |(node, state): (&str, _), error: Option<&str>| Task {
+            node: Some(node.into()),
+            state,
+            error: error.map(str::to_owned),
+            reserved: kit_model::Resources::NONE,
+        };
+        let mut service = SwarmService::new("web", ServiceMode::Global);
+        service.tasks = vec![task(("n1", TaskState::Failed), Some(error)); 3];
+        service.tasks.push(task(other, None));
+        let node = json!({
+            "id": "n1", "role": "worker", "availability": "active", "state": "ready",
+            "running_tasks": 0, "labels": {}, "version": 1,
+        });
+        failed_start(&service, &serde_json::from_value(node).unwrap())
+    }
+
+    #[test]
+    fn node_is_named_only_for_tasks_that_start_elsewhere() {
+        let error = "network sandbox join failed";
+        assert_eq!(
+            finding(error, ("n2", TaskState::Running)).unwrap(),
+            format!("service web: {error}")
+        );
+        assert_eq!(finding(error, ("n2", TaskState::Failed)), None);
+        assert_eq!(finding(error, ("n1", TaskState::Running)), None);
+        assert_eq!(
+            finding("task: non-zero exit (1)", ("n2", TaskState::Running)),
+            None
+        );
+    }
+
+    #[test]
+    fn unknown_failure_has_its_words_a_cause_and_a_page() {
+        for probe in [Probe::Tasks, Probe::Disk, Probe::Overlay, Probe::Ports] {
+            let found = condition(&"web.a".into(), probe, "odd");
+            assert!(found.message.to_string().contains(": odd. Likely cause: "));
+            assert!(kit_model::condition_pages().any(|page| page[0] == found.code));
+        }
+    }
+}
