@@ -8,8 +8,8 @@ mod tasks;
 
 use itertools::Itertools as _;
 use kit_model::{
-    Address, Availability, Kitc, Node, NodeState, ServiceShortage, Spec, SwarmService, SwarmView,
-    Workload,
+    Address, Availability, Kitc, Node, NodeState, ServiceMode, ServiceShortage, Spec, SwarmService,
+    SwarmView, Workload,
 };
 use kit_planner::{ServiceHealth, service_health, stranded_services};
 use serde::Serialize;
@@ -25,20 +25,46 @@ pub struct ServicesReport {
     pub count: usize,
     /// Those that lack tasks, in order of name.
     pub lacking: Vec<ServiceShortage>,
+    /// Names of those that should run, and have no task that runs or is about to.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub down: Vec<String>,
+    /// Names of those whose first task is starting.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub starting: Vec<String>,
 }
 
 impl ServicesReport {
     /// Counts the tasks of all services. `None` if they were not read, or the state of their nodes
-    /// is unknown, as after an election.
-    pub(crate) fn from_swarm(swarm: &SwarmView) -> Option<Self> {
+    /// is unknown, as after an election. With `has_empty_group`, a global service may have no node.
+    pub(crate) fn from_swarm(swarm: &SwarmView, has_empty_group: bool) -> Option<Self> {
         let all =
             health_of_services(swarm).filter(|all| all.is_empty() || !has_unknown_tasks(swarm))?;
         let lacking = all
             .iter()
             .filter(|health| health.missing() > 0)
             .map(|health| health.shortage());
+        let must_run = |service: &SwarmService| match service.mode {
+            ServiceMode::Replicated(replicas) => replicas > 0,
+            _ => {
+                service.stop.is_none()
+                    && (!has_empty_group
+                        || swarm.nodes.iter().any(|node| {
+                            node.availability == Availability::Active && service.fits(node)
+                        }))
+            }
+        };
+        let names = |is_starting| {
+            let idle = all
+                .iter()
+                .filter(|it| it.running == 0 && must_run(it.service));
+            idle.filter(|it| (it.broken() < it.wanted) == is_starting)
+                .map(|it| it.service.name.clone())
+                .collect()
+        };
         Some(Self {
             count: all.len(),
+            down: names(false),
+            starting: names(true),
             lacking: lacking.collect(),
         })
     }
@@ -121,4 +147,36 @@ fn explain_stranded(service: &SwarmService, swarm: &SwarmView, spec: &Spec) -> (
         Kitc::Explain(NO_NODE.into())
     };
     (format!("no node accepts it: {why}"), command)
+}
+
+#[cfg(test)]
+mod tests {
+    use kit_model::{Resources, Task, TaskState};
+
+    use super::*;
+
+    /// Returns the numbers of services that are down and that start.
+    fn counts(mode: ServiceMode, state: Option<TaskState>, has_empty_group: bool) -> [usize; 2] {
+        let (mut service, mut swarm) = (SwarmService::new("web", mode), SwarmView::default());
+        service.tasks.extend(state.map(|state| Task {
+            node: None,
+            state,
+            error: None,
+            reserved: Resources::NONE,
+        }));
+        swarm.set_services([service].into());
+        let report = ServicesReport::from_swarm(&swarm, has_empty_group).unwrap();
+        [report.down.len(), report.starting.len()]
+    }
+
+    #[test]
+    fn service_without_a_task_is_down_unless_it_starts_or_wants_none() {
+        let one = ServiceMode::Replicated(1);
+        assert_eq!(counts(one, Some(TaskState::Unplaced), true), [1, 0]);
+        assert_eq!(counts(one, Some(TaskState::Restarting), false), [1, 0]);
+        assert_eq!(counts(one, Some(TaskState::Starting), false), [0, 1]);
+        assert_eq!(counts(ServiceMode::Replicated(0), None, false), [0, 0]);
+        assert_eq!(counts(ServiceMode::Global, None, false), [1, 0]);
+        assert_eq!(counts(ServiceMode::Global, None, true), [0, 0]);
+    }
 }

@@ -395,6 +395,8 @@ impl Operator {
             view.state().is_some() && swarm.is_some() && drifts.as_ref().is_some_and(Vec::is_empty);
         let mut conditions = view.conditions(spec, listing, &outlook);
         let members = view.members(spec, listing, drifts.as_deref(), &mut conditions);
+        let mut groups = spec.iter().flat_map(|spec| spec.groups.values());
+        let has_empty_group = groups.any(|group| group.count == 0);
         let are_reasons_hidden =
             view.is_leader_hidden() && !members.iter().all(MemberReport::is_ready);
         let mut report = Report {
@@ -429,7 +431,7 @@ impl Operator {
                 .collect(),
             members,
             unmanaged_nodes: view.unmanaged_nodes().map(NodeReport::new).collect(),
-            services: swarm.and_then(ServicesReport::from_swarm),
+            services: swarm.and_then(|swarm| ServicesReport::from_swarm(swarm, has_empty_group)),
             autoscaling: view.autoscaling(),
             load_balancers: listing.load_balancers.clone(),
             controllers: view.controllers.values().cloned().collect(),

@@ -6,7 +6,7 @@ use kit_planner::Next;
 use serde::Serialize;
 use strum::IntoStaticStr;
 
-use super::conditions::{grouped, list};
+use super::conditions::{MAX_NAMES, grouped, list};
 use super::table::MAX_ROWS_PER_GROUP;
 use crate::{ConditionGroup, ConditionReport, MemberReport, MemberState, Report, ResourceReport};
 
@@ -14,11 +14,11 @@ use crate::{ConditionGroup, ConditionReport, MemberReport, MemberState, Report, 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, IntoStaticStr)]
 #[serde(rename_all = "kebab-case")]
 pub enum Health {
-    /// All nodes are ready and up to date.
+    /// All nodes are ready and up to date, and each service has a task.
     Healthy,
-    /// Nodes are created, replaced or removed, because the revision changed.
+    /// Nodes are created, replaced or removed, because the revision changed. Or a service starts.
     Updating,
-    /// Nodes failed, or the leader could not repair them now.
+    /// Nodes failed, the leader could not repair them now, or a service has no task.
     Degraded,
     /// The Swarm has no leader.
     Down,
@@ -101,6 +101,8 @@ impl Report {
             {
                 Health::Degraded
             }
+            () if self.services.iter().any(|it| !it.down.is_empty()) => Health::Degraded,
+            () if self.services.iter().any(|it| !it.starting.is_empty()) => Health::Updating,
             () if self.resources.iter().all(|one| one.ready) => Health::Healthy,
             () => Health::Updating,
         }
@@ -162,6 +164,21 @@ impl Report {
             .map_or(&[], |services| &services.lacking)
     }
 
+    /// Names the services without a task, if no node needs anything.
+    fn services_without_task(&self) -> Option<String> {
+        let is_at_rest = self.members.iter().all(|it| it.is_ready() && !it.outdated);
+        let services = self.services.as_ref().filter(|_| is_at_rest)?;
+        let names = |all: &[String]| list(all.iter(), MAX_NAMES);
+        match self.health {
+            Health::Degraded => Some(format!("no task of {} runs", names(&services.down)?)),
+            Health::Updating => Some(format!(
+                "no task of {} runs yet",
+                names(&services.starting)?
+            )),
+            _ => None,
+        }
+    }
+
     /// True if a problem does not end without a person.
     fn needs_person(&self) -> bool {
         self.controller_down.is_some()
@@ -215,6 +232,11 @@ impl Report {
             }
             Health::Updating if self.leader_moves => {
                 "another manager becomes the Swarm leader".into()
+            }
+            Health::Updating | Health::Degraded
+                if let Some(services) = self.services_without_task() =>
+            {
+                format!("{nodes} ready, but {services}")
             }
             Health::Updating => {
                 let current = self.count(|member| member.is_ready() && !member.outdated);
@@ -415,7 +437,7 @@ _ if self.needs_recovery => {}
             Next::NeedsPerson => true,
             _ => self.health == Health::ActionRequired || self.controller_down.is_some(),
         };
-        (is_unfinished && !is_said).then_some(&self.next)
+        (is_unfinished && !is_said && self.services_without_task().is_none()).then_some(&self.next)
     }
 }
 
