@@ -6,6 +6,7 @@ use std::process::Command;
 use kit_system::file_lock::FileLock;
 use kit_system::process::output_of;
 
+use super::package_guards::{self, EngineState};
 use super::{Installation, Machine, setup};
 use crate::error::{BootError, ErrorKind, ResultExt as _};
 
@@ -49,6 +50,7 @@ impl Machine<'_> {
                 format!("cannot install Docker's client: {why}"),
             ),
         }
+        package_guards::apply(EngineState::Stopped, &self.steps).await;
         if self.is_host() {
             installation.enable_engine().await.with_kind(ERROR_KIND)?;
         }

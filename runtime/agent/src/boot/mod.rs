@@ -16,6 +16,7 @@ mod last_boot;
 mod log_rotation;
 pub(crate) mod maintenance;
 pub(crate) mod new_cluster;
+pub(crate) mod package_guards;
 mod restore;
 mod secrets;
 pub(crate) mod setup;
@@ -47,6 +48,7 @@ use kit_system::{AnyError, PathError, console, own_address};
 pub use last_boot::last_boot_error;
 pub use maintenance::maintenance_report;
 pub use new_cluster::manager_state;
+use package_guards::EngineState;
 pub use restore::{cluster_key, receive_backup, take_backup};
 use state_volume::StateVolume;
 pub(crate) use steps::Steps;
@@ -356,6 +358,7 @@ impl Machine<'_> {
             self.ensure_engine_stopped().await?;
             return Err(error);
         }
+        package_guards::apply(EngineState::MayRun, &self.steps).await;
         self.set_up(&[]).await?;
         self.maintain().await?;
         if let SwarmEntry::ForceNewCluster(_) = entry {

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use self::collector::Collector;
 use super::operator_keys::OperatorKeys;
 use super::{data_jobs, images, transfers};
+use crate::boot::package_guards::{self, EngineState};
 use crate::boot::{BootPaths, Steps, document_of};
 use crate::effects::Effects;
 use crate::error::BootError;
@@ -146,6 +147,8 @@ async fn send_facts(
     let engine = Engine::at(&paths.socket);
     let mut collector = Collector::start(paths, document, &engine, effects, &steps);
     let mut findings = effects.changes();
+    // An upgrade of `kitc` starts this process again, and does not repeat the boot.
+    package_guards::apply(EngineState::MayRun, &steps).await;
     let (mut pruned, mut was_heard) = (None, true);
     let begun = Instant::now();
     let mut image_report = orders.images.report.subscribe();
