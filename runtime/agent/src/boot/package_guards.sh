@@ -14,4 +14,23 @@ disarm_purge() {
   dpkg-statoverride --list $script >/dev/null || dpkg-statoverride --add root root 0644 $script
 }
 
+# Containers inherit the limit of open files from containerd, whose unit sets none since 2.1.5: it falls to 1024. A drop-in keeps the
+# former one. Unlike Docker's `default-ulimits`, it cannot exceed what the machine allows, and leaves daemon.json alone.
+keep_open_files() {
+  file=/etc/systemd/system/containerd.service.d/10-kit.conf
+  property() { systemctl show -p "$1" containerd.service | cut -d = -f 2; }
+  if [ -s $file ] || [ "$(property LoadState)" != loaded ]; then return; fi
+  soft=$(property LimitNOFILESoft)
+  limit=$soft:$(property LimitNOFILE)
+  if [ "$soft" = 1024 ]; then
+    [ "$1" = stopped ] || return 0
+    limit=1048576
+  fi
+  mkdir -p ${file%/*}
+  printf '# Written by Kit. Containers inherit this limit.\n[Service]\nLimitNOFILE=%s\n' "$limit" >$file
+  systemctl daemon-reload
+  [ "$soft" != 1024 ] || systemctl try-restart containerd.service
+}
+
 disarm_purge
+keep_open_files "$1"
