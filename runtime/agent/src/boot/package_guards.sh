@@ -32,5 +32,17 @@ keep_open_files() {
   [ "$soft" != 1024 ] || systemctl try-restart containerd.service
 }
 
+# After a new libc, needrestart would restart keepalived with open requests, or the boot in the middle of a script.
+exempt_units() {
+  file=/etc/needrestart/conf.d/kit.conf
+  if [ -s $file ] || { [ ! -d /etc/apt ] && [ ! -d /etc/needrestart ]; }; then return; fi
+  mkdir -p ${file%/*}
+  cat >$file <<'END'
+# Written by Kit, which restarts its own units after a drain.
+$nrconf{override_rc}{qr(^kit(-.+)?\.service$)} = 0;
+END
+}
+
 disarm_purge
+exempt_units
 keep_open_files "$1"
