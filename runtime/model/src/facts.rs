@@ -38,7 +38,7 @@ pub struct MachineFacts {
     pub kitc: String,
     /// MTU of the interface through which the machine reaches the managers.
     pub mtu: Option<u32>,
-    /// True if the package manager asks for a reboot.
+    /// True if the package manager asks for a reboot, or has replaced the running Docker.
     pub reboot_required: bool,
     /// Bytes of its volumes that lie beyond the end of their file systems: a volume has grown, and
     /// its file system has not. 0 if the machine mounts no disk, and from earlier versions.

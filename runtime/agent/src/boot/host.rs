@@ -249,6 +249,7 @@ impl Installation<'_> {
     /// Stops Kit and Docker. Neither starts with the host, until [`Self::enable_engine`].
     pub async fn stop(&self) -> Result<(), InstallationError> {
         self.stop_kit().await?;
+        super::replaced_engine::remember();
         if has_engine().await? {
             SYSTEMD
                 .run(&["disable", "docker.service", "docker.socket"])

@@ -97,9 +97,10 @@ pub fn maintenance_report(paths: &BootPaths) -> MaintenanceReport {
     }
 }
 
-/// True if the package manager has asked for a reboot.
+/// True if the package manager has asked for a reboot, or has replaced the running Docker.
 pub(crate) fn requires_reboot() -> bool {
     REBOOT_FLAGS.iter().any(|flag| Path::new(flag).exists())
+        || super::replaced_engine::is_replaced()
 }
 
 impl Machine<'_> {

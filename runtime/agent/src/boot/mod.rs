@@ -17,6 +17,7 @@ mod log_rotation;
 pub(crate) mod maintenance;
 pub(crate) mod new_cluster;
 pub(crate) mod package_guards;
+mod replaced_engine;
 mod restore;
 mod secrets;
 pub(crate) mod setup;
@@ -361,6 +362,7 @@ impl Machine<'_> {
         package_guards::apply(EngineState::MayRun, &self.steps).await;
         self.set_up(&[]).await?;
         self.maintain().await?;
+        replaced_engine::forget();
         if let SwarmEntry::ForceNewCluster(_) = entry {
             self.ensure_engine_stopped().await?;
             self.forget_docker_state()?;
