@@ -40,6 +40,12 @@ pub struct MachineFacts {
     pub mtu: Option<u32>,
     /// True if the package manager asks for a reboot, or has replaced the running Docker.
     pub reboot_required: bool,
+    /// True if Docker does not use the store that has its earlier images and containers.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub hides_images: bool,
+    /// True if Docker runs as a manager, and its Raft directory is gone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_raft_state: bool,
     /// Bytes of its volumes that lie beyond the end of their file systems: a volume has grown, and
     /// its file system has not. 0 if the machine mounts no disk, and from earlier versions.
     pub unused_volume_bytes: u64,

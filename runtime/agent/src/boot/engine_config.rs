@@ -76,7 +76,7 @@ impl EngineConfig<'_> {
         atomic_file::read_limited(self.0, MAX_CONFIG_BYTES)
     }
 
-    fn settings(&self) -> io::Result<Settings> {
+    pub(super) fn settings(&self) -> io::Result<Settings> {
         match self.read()? {
             Some(bytes) if !bytes.trim_ascii().is_empty() => Ok(serde_json::from_slice(&bytes)?),
             _ => Ok(Settings::new()),

@@ -9,6 +9,7 @@ use kit_swarm::{Engine, Identity};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::image_store::ImageStore;
 use super::{ENGINE_TIMEOUT, Installation, Machine, POLL_INTERVAL};
 use crate::error::{BootError, ErrorKind, ResultExt as _};
 
@@ -113,6 +114,7 @@ impl Machine<'_> {
             self.provide_engine().await?;
         }
         self.move_containerd().await;
+        ImageStore(self.paths).configure().await?;
         let (config, document) = (self.paths.engine_config(), Some(&self.document));
         // On a host, the labels stay only until Docker has read them.
         let _labels = if self.is_host() {

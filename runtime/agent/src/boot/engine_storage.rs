@@ -11,6 +11,7 @@ use kit_swarm::SwarmMembership;
 use kit_system::atomic_file;
 use tokio::net::UnixStream;
 
+use super::image_store::ImageStore;
 use super::{ENGINE_TIMEOUT, HOST_KEYS_SETTLED, Machine, inode, silent};
 use crate::error::{BootError, ErrorKind, ResultExt as _};
 
@@ -86,6 +87,7 @@ impl Machine<'_> {
             .await
             .map_err(|error| silent(&error))?;
         let problem = if is_same_directory(&storage.root, &self.paths.state) {
+            self.keep_image_store(storage.has_containerd_store).await?;
             if !storage.has_containerd_store || self.is_host() {
                 return Ok(());
             }
@@ -106,6 +108,23 @@ impl Machine<'_> {
         }
         self.stop_engine().await?;
         Err(BootError::new(ErrorKind::DataNotOnVolume, problem))
+    }
+
+    /// Stops a Docker that this boot has started, if it does not see its images and containers. One
+    /// that ran before keeps running, and the status names it.
+    async fn keep_image_store(&mut self, has_containerd_store: bool) -> Result<(), BootError> {
+        let store = ImageStore(self.paths);
+        let is_hidden = store.observe(has_containerd_store).await;
+        if self.engine_runs {
+            return Ok(());
+        }
+        if !is_hidden {
+            return store.configure().await;
+        }
+        self.stop_engine().await?;
+        let why = "stopped Docker, because its images and containers are in containerd's store, \
+                   which this version does not use: install Docker 24 or later";
+        Err(BootError::new(ErrorKind::EngineNotStarted, why))
     }
 
     fn misplaced_root(&self, root: &Path) -> String {

@@ -6,6 +6,7 @@ use std::process::Command;
 use kit_system::file_lock::FileLock;
 use kit_system::process::output_of;
 
+use super::image_store::ImageStore;
 use super::package_guards::{self, EngineState};
 use super::{Installation, Machine, setup};
 use crate::error::{BootError, ErrorKind, ResultExt as _};
@@ -60,6 +61,7 @@ impl Machine<'_> {
     /// Docker's package starts it at once, so the volume and the labels must be ready.
     pub(super) async fn prepare_for_package(&mut self) -> Result<(), BootError> {
         self.move_containerd().await;
+        ImageStore(self.paths).configure().await?;
         if !self.is_host() {
             self.paths
                 .engine_config()

@@ -9,6 +9,7 @@ mod health;
 mod host;
 mod host_keys;
 mod host_name;
+pub(crate) mod image_store;
 mod ingress;
 mod install_docker;
 pub(crate) mod join;

@@ -11,13 +11,14 @@ use itertools::Itertools as _;
 use kit_model::{
     BootDocument, DiskFacts, MachineFacts, MeshFacts, NetworkFacts, NodeContents, ProbeTargets,
 };
-use kit_swarm::{Endpoints, Engine, data_path_on_disk, output_within};
+use kit_swarm::{Endpoints, Engine, SwarmMembership, data_path_on_disk, output_within};
 use kit_system::{mounts, own_address};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::is_due;
 use crate::boot::disk::{room_to_grow, usage};
+use crate::boot::image_store::ImageStore;
 use crate::boot::maintenance::requires_reboot;
 use crate::boot::new_cluster::DOCKER_STATE;
 use crate::boot::{BootPaths, Steps};
@@ -50,6 +51,7 @@ pub(super) struct Collector<'a> {
     /// Time and result of the last `needs-restarting`.
     packages_checked: Option<Instant>,
     needs_restart: bool,
+    hides_images: bool,
     contents: Option<NodeContents>,
     /// The start of containers, if one is under way. It returns their names.
     starts: JoinSet<Vec<String>>,
@@ -82,6 +84,7 @@ impl<'a> Collector<'a> {
             directories: vec![paths.state.clone()],
             packages_checked: None,
             needs_restart: false,
+            hides_images: false,
             contents: None,
             starts: JoinSet::new(),
             unregistered: BTreeMap::new(),
@@ -106,6 +109,8 @@ impl<'a> Collector<'a> {
         MachineFacts {
             reboot_required: self.requires_reboot().await,
             disks: self.disks().await,
+            hides_images: self.hides_images,
+            lacks_raft_state: self.lacks_raft_state().await,
             contents: self.contents(steps).await,
             witness: Some(self.offers.report(endpoints, own, &mesh).await),
             probes: Some(self.effects.facts()),
@@ -148,6 +153,8 @@ impl<'a> Collector<'a> {
 
     async fn disks(&mut self) -> Vec<DiskFacts> {
         if let Ok(storage) = self.engine.storage(INFO_TIMEOUT).await {
+            let store = ImageStore(self.paths);
+            self.hides_images = store.observe(storage.has_containerd_store).await;
             self.directories = vec![storage.root];
             self.directories
                 .extend(storage.has_containerd_store.then(|| CONTAINERD_DATA.into()));
@@ -164,6 +171,22 @@ impl<'a> Collector<'a> {
             .unique_by(device);
         self.effects.directories.send_replace(written.collect());
         disks
+    }
+
+    async fn lacks_raft_state(&self) -> bool {
+        let is_gone = || matches!(self.paths.state.join("swarm/raft").try_exists(), Ok(false));
+        if !self.document.manager || !is_gone() {
+            return false;
+        }
+        let part = self.engine.part(INFO_TIMEOUT).await;
+        // A node that has just joined has created the directory in between.
+        matches!(
+            part,
+            Ok(SwarmMembership::Active {
+                is_manager: true,
+                ..
+            })
+        ) && is_gone()
     }
 
     fn unused_volume_bytes(&self) -> u64 {
