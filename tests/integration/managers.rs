@@ -301,6 +301,7 @@ async fn form(manager: &Manager) -> Graph {
         maintenance: None,
         restores: false,
         docker_version: None,
+        docker_source: None,
         health: false,
         join: None,
     };

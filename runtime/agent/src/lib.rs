@@ -37,8 +37,8 @@ mod units;
 
 pub use boot::{
     BootPaths, HOST_RECORD, Installation, InstallationError, boot_machine, cluster_key,
-    keep_host_name, last_boot_error, maintenance_report, manager_state, receive_backup,
-    take_backup,
+    docker_script, keep_host_name, last_boot_error, maintenance_report, manager_state,
+    receive_backup, take_backup,
 };
 pub use daemons::data_jobs::run_data_job;
 pub use daemons::ensemble::run_ensemble;

@@ -193,6 +193,7 @@ fn request_of(
         maintenance: None,
         restores: false,
         docker_version: None,
+        docker_source: None,
         health: false,
         join: None,
     };

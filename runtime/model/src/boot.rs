@@ -42,6 +42,10 @@ pub struct BootDocument {
     /// The first numbers of the version of Docker that it installs, such as `26.1`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub docker_version: Option<String>,
+    /// Source of Docker's packages. Without one, the machine keeps the source of its Docker, or else
+    /// uses its distribution.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub docker_source: Option<Box<crate::DockerSource>>,
     /// Directory where the volume of an ensemble is mounted. `None` for Docker's data
     /// directory. Kit leaves Docker alone on these machines.
     #[serde(skip_serializing_if = "Option::is_none")]

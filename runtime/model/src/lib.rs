@@ -27,7 +27,9 @@ mod data_move;
 mod difference;
 mod disks;
 mod docker_api;
+mod docker_source;
 mod effect_error;
+mod engine_releases;
 mod event;
 mod facts;
 mod fields;
@@ -96,7 +98,11 @@ pub use data_move::{
 pub use difference::{Difference, Setting};
 pub use disks::{DataOwners, DiskRecord, JoinDrained};
 pub use docker_api::DockerApiVersion;
+pub use docker_source::DockerSource;
 pub use effect_error::EffectError;
+pub use engine_releases::{
+    DefectKind, ENGINE_DEFECTS, EngineDefect, EngineVersion, FINISHED_JOBS, RECOMMENDED_ENGINE,
+};
 pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation, Report};
 pub use facts::{DISK_WARNING_PERCENT, DiskFacts, MachineFacts, Usage};
 pub use floating_ip::{FloatingIp, FloatingIpFacts, FloatingIpFault};

@@ -157,6 +157,8 @@ pub struct GroupSpec {
     pub autoscale: Option<Arc<Autoscale>>,
     /// See [`crate::BootDocument::docker_version`].
     pub docker_version: Option<String>,
+    /// See [`crate::BootDocument::docker_source`].
+    pub docker_source: Option<crate::DockerSource>,
 }
 
 /// Settings of one member's node in the Swarm.

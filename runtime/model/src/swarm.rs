@@ -109,6 +109,9 @@ pub struct Node {
     /// Host name, as its Docker Engine reports it. `None` for simulated nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host_name: Option<String>,
+    /// Version, as its Docker Engine reports it. `None` for simulated nodes and development builds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub engine_version: Option<crate::EngineVersion>,
     /// Memory and CPUs, as its Docker Engine reports them. Root on its machine can change that.
     #[serde(default)]
     pub resources: Resources,

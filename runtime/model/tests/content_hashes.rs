@@ -66,3 +66,32 @@ fn instance_whose_hash_has_its_security_groups_stays() {
     assert!(spec.is_current(&former_tags("aws.Machine", hashed)));
     assert!(spec.is_current(&former_tags("aws.Machine", fields)));
 }
+
+/// Returns the hash of a manager whose group has this field.
+fn content_with(field: &str, value: &str) -> ContentHash {
+    let mut graph = Graph::from_bytes(include_bytes!("etcd-graph.json")).expect("a graph");
+    let value = serde_json::from_str(value).expect("a value");
+    graph.groups[0]
+        .role
+        .properties
+        .insert(field.to_owned(), value);
+    let spec = Spec::from_graph(&graph).expect("a revision");
+    spec.members[&"managers.m1".into()].content.clone()
+}
+
+#[test]
+fn docker_version_has_the_hash_of_the_version_before() {
+    let before = ContentHash::of(&[b"ae929120781d5d5387a59575fee695c9", b"26.1"]);
+    assert_eq!(content_with("docker_version", r#""26.1""#), before);
+}
+
+#[test]
+fn source_and_version_of_docker_replace_machines_and_a_mirror_does_not() {
+    let docker = r#"{"repository":"http://one","source":"docker-ce","version":"29.7"}"#;
+    let is_same = |from, to| {
+        content_with("docker", docker) == content_with("docker", &docker.replace(from, to))
+    };
+    assert!(is_same("one", "other"));
+    assert!(!is_same("29.7", "29.8"));
+    assert!(!is_same("docker-ce", "distribution"));
+}

@@ -11,10 +11,11 @@ const KNOWN_FIELDS: &str = "
     swarm.Maintenance: days start length time_zone updates
     swarm.Readiness: port ip delay
     swarm.Backup: repository key env secret_env ssh_key host_key keep recipients upload every
+    swarm.Docker: source version repository key_fingerprint
     swarm.PublicKey:
     swarm._Member: labels grace start_timeout health readiness floating_ip floating_ips vrrp_id
         nodes maintenance
-        prune_images_above docker_version
+        prune_images_above docker docker_version
     swarm.Manager: grace tasks update notify authorized_keys metrics_port metrics_ip overlay_pool
         overlay_prefix data_path_port ingress_mtu dispatcher_heartbeat task_history_limit
         cert_expiry snapshot_interval max_snapshots backup

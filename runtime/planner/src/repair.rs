@@ -268,6 +268,7 @@ pub fn machine_request(
             .as_ref()
             .map(|ensemble| ensemble.data.clone()),
         docker_version: group.docker_version.clone(),
+        docker_source: group.docker_source.clone().map(Box::new),
         ..BootDocument::default()
     };
     Some(MachineRequest {

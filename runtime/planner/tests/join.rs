@@ -56,6 +56,7 @@ fn node(address: &str, generation: u64) -> Node {
         state: NodeState::Ready,
         manager: None,
         host_name: None,
+        engine_version: None,
         resources: kit_model::Resources::NONE,
         running_tasks: 0,
         changed_at: None,

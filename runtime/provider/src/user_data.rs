@@ -275,6 +275,7 @@ mod tests {
             maintenance: None,
             restores: false,
             docker_version: None,
+            docker_source: None,
             health: false,
             join: None,
         };

@@ -54,6 +54,7 @@ fn document() -> BootDocument {
         maintenance: None,
         restores: false,
         docker_version: None,
+        docker_source: None,
         health: false,
         join: None,
     }

@@ -636,6 +636,9 @@ fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, SwarmError> {
         state,
         manager,
         host_name: description.hostname,
+        engine_version: description
+            .engine
+            .and_then(|engine| kit_model::EngineVersion::parse(&engine.engine_version?)),
         resources: description
             .resources
             .as_ref()

@@ -110,9 +110,6 @@ impl Machine<'_> {
     /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with
     /// another configuration could join the Swarm.
     pub(super) async fn start_engine(&mut self) -> Result<(), BootError> {
-        if self.is_host() || self.init_system.is_systemd() {
-            self.provide_engine().await?;
-        }
         self.move_containerd().await;
         ImageStore(self.paths).configure().await?;
         let (config, document) = (self.paths.engine_config(), Some(&self.document));
@@ -303,6 +300,7 @@ mod tests {
             maintenance: None,
             restores: false,
             docker_version: None,
+            docker_source: None,
             health: false,
             join: None,
         }

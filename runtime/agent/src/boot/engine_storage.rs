@@ -95,7 +95,7 @@ impl Machine<'_> {
                 return Ok(());
             };
             if matches!(entry, SwarmEntry::As(_) | SwarmEntry::ForceNewCluster(_)) {
-                self.warn_about_storage(problem).await;
+                self.warn_managers(KIND, problem).await;
                 return Ok(());
             }
             problem
@@ -103,7 +103,7 @@ impl Machine<'_> {
             self.misplaced_root(&storage.root)
         };
         if self.part().await? != SwarmMembership::None {
-            self.warn_about_storage(problem).await;
+            self.warn_managers(KIND, problem).await;
             return Ok(());
         }
         self.stop_engine().await?;
@@ -180,8 +180,9 @@ impl Machine<'_> {
         }
     }
 
-    async fn warn_about_storage(&self, problem: String) {
-        self.steps.warn(KIND, problem.clone());
+    /// Logs a warning, and reports it to the managers.
+    pub(super) async fn warn_managers(&self, kind: &'static str, problem: String) {
+        self.steps.warn(kind, problem.clone());
         // Without a leader, the report would only delay the recovery.
         if !self.force_new_cluster {
             self.report_stage(BootStage::Warning(problem)).await;

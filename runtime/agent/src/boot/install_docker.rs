@@ -3,8 +3,9 @@
 
 use std::process::Command;
 
+use kit_model::DockerSource;
 use kit_system::file_lock::FileLock;
-use kit_system::process::output_of;
+use kit_system::process::{ProcessError, output_of};
 
 use super::image_store::ImageStore;
 use super::package_guards::{self, EngineState};
@@ -13,25 +14,71 @@ use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 const SCRIPT: &str = include_str!("install_docker.sh");
 
+/// Returns a shell script that runs `call` with the functions of `install_docker.sh`, for this
+/// declaration of Docker.
+#[must_use]
+pub fn docker_script(source: Option<&DockerSource>, version: Option<&str>, call: &str) -> String {
+    let (repository, key) = match source {
+        Some(DockerSource::DockerCe {
+            repository,
+            key_fingerprint,
+        }) => (repository.as_str(), key_fingerprint.as_str()),
+        Some(DockerSource::Distribution) | None => ("", ""),
+    };
+    let variables = [
+        ("source", source.map_or("", DockerSource::name)),
+        ("version", version.unwrap_or_default()),
+        ("repository", repository),
+        ("fingerprint", key),
+    ];
+    let lines =
+        variables.map(|(name, value)| format!("{name}='{}'\n", value.replace('\'', r"'\''")));
+    format!("{}{SCRIPT}{call}\n", lines.concat())
+}
+
 impl Machine<'_> {
-    /// Installs Docker and its client, unless the machine has them in the version of the file. On a
-    /// host, Docker then starts with the host.
+    async fn run_docker_script(&self, call: &str) -> Result<Vec<u8>, ProcessError> {
+        let source = self.document.docker_source.as_deref();
+        let script = docker_script(source, self.document.docker_version.as_deref(), call);
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &script]).envs(setup::environment());
+        output_of(shell).await
+    }
+
+    /// Installs and holds the Docker of the file. One that runs, as after a takeover, is only held.
     pub(super) async fn provide_engine(&mut self) -> Result<(), BootError> {
+        if !self.is_host() && !self.init_system.is_systemd() {
+            return Ok(());
+        }
+        if !self.engine_runs {
+            return self.install_engine().await;
+        }
+        if let Err(why) = self.run_docker_script("hold").await {
+            let what = format!("cannot hold Docker's packages: {why}");
+            self.steps.warn("boot-engine", what);
+        }
+        Ok(())
+    }
+
+    /// Installs what the machine lacks. On a host, Docker then starts with the host.
+    ///
+    /// # Errors
+    /// If the machine has no engine afterwards. With another version its node works, and the
+    /// leader stops an update.
+    async fn install_engine(&mut self) -> Result<(), BootError> {
         const ERROR_KIND: ErrorKind = ErrorKind::EngineNotStarted;
         let installation = Installation { paths: self.paths };
         let has_engine = installation.finds_engine().await.with_kind(ERROR_KIND)?;
-        let version = self.document.docker_version.clone().unwrap_or_default();
-        let may_install_engine = !has_engine || !version.is_empty();
-        if may_install_engine {
+        let document = &self.document;
+        if !has_engine || document.docker_version.is_some() || document.docker_source.is_some() {
             self.prepare_for_package().await?;
         }
         let lock = FileLock::take(&self.paths.file(setup::LOCK), setup::LOCK_TIMEOUT).await;
         let _lock = lock.context(ERROR_KIND, "cannot check if the setup script runs")?;
-        let mut shell = Command::new("sh");
-        shell
-            .args(["-c", SCRIPT, "sh", &has_engine.to_string(), &version])
-            .envs(setup::environment());
-        match output_of(shell).await {
+        match self
+            .run_docker_script(&format!("provide {has_engine}"))
+            .await
+        {
             Ok(packages) if packages.is_empty() => {}
             Ok(packages) => {
                 let packages = String::from_utf8_lossy(&packages);
@@ -42,14 +89,13 @@ impl Machine<'_> {
                 // The package has started it, perhaps without the labels.
                 self.stop_engine().await?;
             }
-            Err(why) if may_install_engine => {
-                return Err(why).context(ERROR_KIND, "cannot install Docker");
+            Err(why) if has_engine && installation.finds_engine().await.unwrap_or(false) => {
+                let what =
+                    format!("starting the installed Docker, because an installation failed: {why}");
+                self.warn_managers("boot-engine", what).await;
+                self.stop_engine().await?;
             }
-            // The node works without it.
-            Err(why) => self.steps.warn(
-                "boot-engine",
-                format!("cannot install Docker's client: {why}"),
-            ),
+            Err(why) => return Err(why).context(ERROR_KIND, "cannot install Docker"),
         }
         package_guards::apply(EngineState::Stopped, &self.steps).await;
         if self.is_host() {

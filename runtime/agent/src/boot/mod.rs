@@ -36,6 +36,7 @@ use engine_config::EngineConfig;
 pub use host::{HOST_RECORD, Installation, InstallationError};
 use host_keys::HostKeys;
 pub use host_name::keep_host_name;
+pub use install_docker::docker_script;
 use join::{JoinAttempts, NoAnswer};
 use kit_join::Answer;
 use kit_model::{BootDocument, BootReport, BootStage, EnsembleReport, Kitc, Spec};
@@ -368,6 +369,7 @@ impl Machine<'_> {
             self.ensure_engine_stopped().await?;
             self.forget_docker_state()?;
         }
+        self.provide_engine().await?;
         if self.engine_runs {
             self.steps.is(
                 "boot-engine",

@@ -647,6 +647,7 @@ mod tests {
             maintenance: None,
             restores: false,
             docker_version: None,
+            docker_source: None,
             health: false,
             join: Some(Box::new(JoinCredentials {
                 host_name: None,

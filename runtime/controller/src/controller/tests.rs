@@ -377,6 +377,7 @@ fn create_machine(authority: Authority) -> Call {
         maintenance: None,
         restores: false,
         docker_version: None,
+        docker_source: None,
         health: false,
         join: None,
     };

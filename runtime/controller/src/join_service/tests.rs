@@ -401,6 +401,7 @@ impl TestService {
             maintenance: None,
             restores: false,
             docker_version: None,
+            docker_source: None,
             health: false,
             join: None,
         };
@@ -537,6 +538,7 @@ fn node(address: &str) -> Node {
         state: NodeState::Ready,
         manager: None,
         host_name: None,
+        engine_version: None,
         resources: kit_model::Resources::NONE,
         running_tasks: 0,
         changed_at: None,

@@ -74,6 +74,7 @@ impl Spec {
             content,
             group.ensemble.as_deref(),
             group.docker_version.as_deref(),
+            group.docker_source.as_ref(),
         ))
     }
 
@@ -103,7 +104,13 @@ pub(super) fn with_software(
     content: ContentHash,
     ensemble: Option<&EnsembleSpec>,
     docker_version: Option<&str>,
+    docker_source: Option<&crate::DockerSource>,
 ) -> ContentHash {
+    // Another mirror has the same packages.
+    let content = match docker_source {
+        Some(source) => ContentHash::of(&[content.as_bytes(), source.name().as_bytes()]),
+        None => content,
+    };
     if let Some(version) = docker_version {
         return ContentHash::of(&[content.as_bytes(), version.as_bytes()]);
     }
@@ -262,7 +269,7 @@ mod tests {
                 data: "/data".to_owned(),
                 scripts: serde_json::from_value(scripts).unwrap(),
             };
-            with_software(ContentHash::of(&[]), Some(&ensemble), None)
+            with_software(ContentHash::of(&[]), Some(&ensemble), None, None)
         };
         let before = content("exec etcd\n");
         assert_eq!(content("A=1 # replaces no machine\nexec etcd\n"), before);

@@ -107,7 +107,12 @@ impl Spec {
                 (min, Some(Autoscale::from_fields(min, max, settings)?))
             }
         };
-        let docker_version: Option<String> = optional(fields, "docker_version", from_text)?;
+        let docker = optional(fields, "docker", record)?;
+        let docker_source = docker.map(crate::DockerSource::from_fields).transpose()?;
+        let docker_version: Option<String> = match docker {
+            Some(docker) => optional(docker, "version", from_text)?,
+            None => optional(fields, "docker_version", from_text)?,
+        };
         let mut spec = GroupSpec {
             name: name.clone(),
             role,
@@ -116,8 +121,10 @@ impl Spec {
                 content_of(&group.machine, &self.fingerprints),
                 ensemble.as_ref(),
                 docker_version.as_deref(),
+                docker_source.as_ref(),
             ),
             docker_version,
+            docker_source,
             count,
             skipped: Default::default(),
             members: Vec::new(),
@@ -209,6 +216,7 @@ impl Spec {
                 content_of(machine, &self.fingerprints),
                 group.ensemble.as_deref(),
                 group.docker_version.as_deref(),
+                group.docker_source.as_ref(),
             );
         }
         group.members.push(address.clone());

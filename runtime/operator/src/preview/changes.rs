@@ -315,11 +315,11 @@ impl Comparison<'_> {
             != group.ensemble
         {
             "its ensemble's scripts changed".into()
-        } else if before
-            .group_of(address)
-            .is_some_and(|before| before.docker_version != group.docker_version)
-        {
-            "docker_version changed".into()
+        } else if before.group_of(address).is_some_and(|before| {
+            (&before.docker_version, &before.docker_source)
+                != (&group.docker_version, &group.docker_source)
+        }) {
+            "the version or source of Docker changed".into()
         } else if old == new && before.content_of(address) != spec.content_of(address) {
             // The machine's hash includes the fingerprints of its secrets.
             "a secret changed".into()

@@ -428,6 +428,7 @@ mod tests {
                 reachability: Reachability::Unreachable,
             }),
             host_name: None,
+            engine_version: None,
             resources: kit_model::Resources::NONE,
             running_tasks: 0,
             changed_at: None,

@@ -240,6 +240,7 @@ mod tests {
             state,
             manager: None,
             host_name: None,
+            engine_version: None,
             resources: kit_model::Resources::NONE,
             running_tasks: 0,
             changed_at: None,

@@ -309,6 +309,7 @@ mod tests {
                 reachability,
             }),
             host_name: None,
+            engine_version: None,
             resources: kit_model::Resources::NONE,
             running_tasks: 0,
             changed_at: None,

@@ -116,6 +116,7 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         window: None,
         readiness: None,
         docker_version: None,
+        docker_source: None,
         ensemble: None,
         autoscale: None,
     };
@@ -1451,6 +1452,7 @@ pub fn node(id: &str, address: &Address, generation: u64, voter: bool) -> Node {
             reachability: Reachability::Reachable,
         }),
         host_name: None,
+        engine_version: None,
         resources: kit_model::Resources::NONE,
         running_tasks: 0,
         changed_at: None,

@@ -161,6 +161,7 @@ mod tests {
             maintenance: None,
             restores: false,
             docker_version: None,
+            docker_source: None,
             health: false,
             join: None,
         };

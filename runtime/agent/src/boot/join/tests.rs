@@ -120,6 +120,7 @@ impl Managers {
             maintenance: None,
             restores: false,
             docker_version: None,
+            docker_source: None,
             health: false,
             join: Some(Box::new(JoinCredentials {
                 host_name: None,

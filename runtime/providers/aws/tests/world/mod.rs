@@ -283,6 +283,7 @@ pub fn spec(world: &World) -> Spec {
             window: None,
             readiness: None,
             docker_version: None,
+            docker_source: None,
             ensemble: None,
             autoscale: None,
         };
@@ -572,6 +573,7 @@ impl World {
             maintenance: None,
             restores: false,
             docker_version: None,
+            docker_source: None,
             health: false,
             join: None,
         };

@@ -201,6 +201,7 @@ impl World {
             maintenance: None,
             restores: false,
             docker_version: None,
+            docker_source: None,
             health: false,
             join: None,
         };

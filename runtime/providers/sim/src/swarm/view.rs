@@ -144,6 +144,7 @@ impl SimCloud {
             state,
             manager,
             host_name: None,
+            engine_version: None,
             resources: kit_model::Resources::NONE,
             running_tasks: self.tasks_of(entry, state),
             changed_at: None,

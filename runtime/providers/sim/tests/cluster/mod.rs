@@ -211,6 +211,7 @@ impl TestCluster {
             maintenance: None,
             restores: false,
             docker_version: None,
+            docker_source: None,
             health: false,
             join: None,
         };
