@@ -110,7 +110,7 @@ pub(super) fn start_timed_out<'s>(
 }
 
 /// Waits until the group's `health` script has passed on a new machine of `revision`. Returns
-/// the failure once the time is over.
+/// the failure once the time is over, or at once if its Docker has another version than declared.
 pub(super) fn health_failure<'s>(
     facts: &'s Facts<'s>,
     member: &MemberContext<'s>,
@@ -122,6 +122,17 @@ pub(super) fn health_failure<'s>(
         .specs
         .get(revision)
         .and_then(|spec| spec.groups.get(&member.group.name));
+    if let Some(declared) = created_with.and_then(|group| group.docker_version.as_deref())
+        && let Some(found) = member
+            .observed
+            .node_of(machine)
+            .and_then(|it| it.engine_version)
+        && !found.is_in(declared)
+    {
+        return Ok(Some(format!(
+            "it runs Docker {found} instead of {declared}"
+        )));
+    }
     // That needs a join ticket, which a recovery and the operator's process cannot give.
     let has_ticket =
         !(is_from_recovery(machine) || (member.is_manager() && member.group.count == 1));

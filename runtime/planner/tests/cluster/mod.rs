@@ -732,6 +732,13 @@ impl TestCluster {
                 self.findings
                     .push((address(1), BootReport::Health(generation, failure)));
             }
+            "docker" => {
+                let newest = self.swarm.nodes.last_mut().expect("a node");
+                newest.engine_version = kit_model::EngineVersion::parse(words[2]);
+                let spec = Arc::make_mut(self.specs.get_mut("B").expect("the revision"));
+                let group = spec.groups.get_mut(address(1).group()).expect("the group");
+                group.docker_version = after("declared").map(str::to_owned);
+            }
             "heartbeat" => {
                 let spec = Arc::make_mut(self.specs.get_mut("A").expect("the revision"));
                 spec.swarm.options.dispatcher_heartbeat =
