@@ -223,7 +223,10 @@ const BELONGS_TO: &[(&str, &[&str])] = &[
     ("indicatif", &["kitc"]),
     ("tokio-rustls", &["kit-join"]),
     ("bollard", &[CLOUD, "kit-swarm"]),
-    ("reqwest", &["kit-loader", "kit-controller", CLOUD]),
+    (
+        "reqwest",
+        &["kit-loader", "kit-controller", "kit-operator", CLOUD],
+    ),
     ("hyper", &["kitc", "kit-join", "kit-swarm", "kit-system"]),
     (
         "hyper-util",

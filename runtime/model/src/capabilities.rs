@@ -27,7 +27,9 @@ pub struct NewHost {
 pub struct HostPlan {
     /// Hosts that are not part of the cluster yet, by member.
     pub new: BTreeMap<Address, NewHost>,
-    /// Findings about the network between the hosts that do not stop the change.
+    /// Versions of Docker that the new and the changed hosts have, and that they will get.
+    pub engines: Vec<(Address, crate::EngineVersion)>,
+    /// Findings about the hosts and their network that do not stop the change.
     pub warnings: Vec<String>,
 }
 

@@ -8,6 +8,7 @@ use kit_planner::{Resume, host_problem};
 use kit_system::{OperatorError, codes};
 
 use crate::driver::CONTINUE;
+use crate::status::engines::Engines;
 use crate::{ChangeKind, Operator, PlannedChange, Progress, Result};
 
 pub(crate) fn host_refused(error: ProviderError) -> OperatorError {
@@ -22,15 +23,18 @@ pub(crate) fn describe_host_problem(inventory: &Inventory, member: &Address) -> 
 impl Operator {
     /// Checks the new hosts of `spec`, and describes in `changes` what happens to them. Returns
     /// warnings about their network, and the members whose hosts were installed again.
+    /// Adds the versions of Docker that the hosts have or get to `engines`.
     pub(crate) async fn plan_hosts(
         &self,
         spec: &Spec,
         changes: &mut Vec<PlannedChange>,
+        engines: &mut Engines,
     ) -> Result<(Vec<String>, Vec<Address>)> {
         let Some(hosts) = self.provider().hosts() else {
             return Ok(Default::default());
         };
         let plan = hosts.check_hosts(spec).await.map_err(host_refused)?;
+        engines.extend(plan.engines);
         let mut reinstalled = Vec::new();
         for (address, host) in plan.new {
             reinstalled.extend(host.is_reinstalled.then(|| address.clone()));

@@ -5,6 +5,7 @@ pub(crate) mod changes;
 pub(crate) mod comparison;
 pub(crate) mod cost;
 mod registries;
+mod docker;
 pub(crate) mod review;
 pub(crate) mod values;
 
@@ -28,6 +29,7 @@ use self::review::Review;
 use self::values::{ChangedValue, changed_values};
 use crate::state::commit::refused;
 use crate::status::conditions::{grouped, use_current_addresses};
+use crate::status::engines::defect_warnings;
 use crate::{ClusterView, ConditionGroup, ConditionReport, Operator, Result, Route};
 
 /// Start of the warning after an error of [`Operator::differences`].
@@ -361,9 +363,14 @@ impl Operator {
                 plan.add_cost(self, None, spec).await;
             }
             let of_controllers = plan.changes.clone();
+            let mut engines = view.map(ClusterView::engines).unwrap_or_default();
             let checks = async {
                 self.check_machines(spec, &plan.changes).await?;
-                self.plan_hosts(spec, &mut plan.changes).await
+                if !self.has_hosts() && !plan.simulated {
+                    let unchecked = docker::check_offers(spec, &plan.changes, &mut engines).await?;
+                    plan.warnings.extend(unchecked);
+                }
+                self.plan_hosts(spec, &mut plan.changes, &mut engines).await
             };
             match checks.await {
                 Ok((warnings, reinstalled)) => {
@@ -372,6 +379,7 @@ impl Operator {
                     // The operator's login works, so this change restores the access of the managers.
                     plan.conditions
                         .retain(|it| !matches!(it.reason, Some(Condition::HostRefuses { .. })));
+                    plan.warnings.extend(defect_warnings(&engines));
                     if let Some(view) = view {
                         plan.review.add_reinstalled(view, reinstalled);
                     }

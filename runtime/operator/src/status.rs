@@ -4,6 +4,7 @@ pub(crate) mod autoscale;
 pub(crate) mod backups;
 pub(crate) mod conditions;
 pub(crate) mod controllers;
+pub(crate) mod engines;
 pub(crate) mod facts;
 pub(crate) mod floating_ip;
 pub(crate) mod health;
@@ -290,6 +291,7 @@ impl Operator {
         report.conditions.extend(view.lost_disks());
         report.conditions.extend(view.services_without_node());
         report.check_facts();
+        report.check_engines(&view);
         if !self.is_simulated() {
             report.check_backups(&view, &monitor);
         }

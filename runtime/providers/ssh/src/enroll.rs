@@ -38,6 +38,20 @@ pub(super) struct HostComparison {
 }
 
 impl HostComparison {
+    /// True if Kit will start Docker on the host at `ip`, to give it this configuration. An adopted
+    /// node keeps running.
+    pub(super) fn will_set_up(&self, ip: IpAddr, content: &kit_model::ContentHash) -> bool {
+        match (self.new.get(&ip), self.reports.get(&ip)) {
+            (Some(host), _) => host.node().is_none(),
+            (None, Some(Ok(Some(report)))) => report
+                .record
+                .machine
+                .iter()
+                .any(|it| it.content != *content),
+            _ => false,
+        }
+    }
+
     /// True if Kit runs on the host at `ip`, and has answered.
     pub(super) fn answers(&self, ip: IpAddr) -> bool {
         matches!(self.reports.get(&ip), Some(Ok(Some(_))))

@@ -29,6 +29,7 @@
 mod agent;
 mod authorized_keys;
 mod connection;
+mod docker_offers;
 mod enroll;
 mod error;
 mod evict;

@@ -741,12 +741,17 @@ impl Hosts for SshProvider {
     async fn check_hosts(&self, spec: &Spec) -> Result<HostPlan, ProviderError> {
         let hosts = self.compare_hosts(spec).await.map_err(error)?;
         let new = hosts.new.values();
-        Ok(HostPlan {
+        let mut plan = HostPlan {
             new: new
                 .map(|host| (host.target.address.clone(), host.describe()))
                 .collect(),
             warnings: self.probe_network(spec, &hosts).await.map_err(error)?,
-        })
+            engines: Vec::new(),
+        };
+        self.check_docker(spec, &hosts, &mut plan)
+            .await
+            .map_err(error)?;
+        Ok(plan)
     }
 
     async fn prepare_hosts(
