@@ -119,13 +119,6 @@ impl EngineDefect {
     pub fn affects(&self, version: EngineVersion) -> bool {
         self.releases.iter().any(|range| range.contains(&version))
     }
-
-    /// True if one of `nodes` has the defect, or an unknown version.
-    #[must_use]
-    pub fn may_affect(&self, nodes: &[crate::Node]) -> bool {
-        let mut versions = nodes.iter().map(|node| node.engine_version);
-        versions.any(|version| version.is_none_or(|it| self.affects(it)))
-    }
 }
 
 #[cfg(test)]

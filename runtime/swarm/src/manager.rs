@@ -602,6 +602,7 @@ fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, SwarmError> {
     let changed_at = crate::workload::time_of(&node.updated_at)
         .and_then(|at| at.as_millisecond().try_into().ok())
         .map(kit_model::Timestamp::from_millis);
+    let engine_version = crate::workload::engine_version_of(&node);
     let Some(id) = node.id.filter(|id| !id.is_empty()) else {
         return Err(SwarmError::NodeWithoutId);
     };
@@ -636,9 +637,7 @@ fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, SwarmError> {
         state,
         manager,
         host_name: description.hostname,
-        engine_version: description
-            .engine
-            .and_then(|engine| kit_model::EngineVersion::parse(&engine.engine_version?)),
+        engine_version,
         resources: description
             .resources
             .as_ref()

@@ -54,6 +54,7 @@ pub(crate) async fn list_services(
         .into_iter()
         .into_group_map_by(|task| task.service_id.clone().unwrap_or_default());
     let scheduled_at = last_scheduling(nodes);
+    let has_job_defect = nodes.is_empty() || nodes.iter().any(may_repeat_jobs);
     let nodes: Vec<NodeAttributes> = nodes.iter().cloned().map(attributes_of).collect();
     let convert = |service: models::Service| {
         let tasks = service
@@ -61,11 +62,25 @@ pub(crate) async fn list_services(
             .as_ref()
             .and_then(|id| tasks_by_service.remove(id))
             .unwrap_or_default();
-        service_of(service, tasks, &nodes, scheduled_at)
+        let mut service = service_of(service, tasks, &nodes, scheduled_at);
+        service
+            .hazard
+            .take_if(|hazard| *hazard == DrainHazard::FinishedJob && !has_job_defect);
+        service
     };
     let mut services: Vec<SwarmService> = services.into_iter().map(convert).collect();
     services.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(services)
+}
+
+/// Returns the version of a node's engine, if it is a release.
+pub(crate) fn engine_version_of(node: &models::Node) -> Option<kit_model::EngineVersion> {
+    let engine = node.description.as_ref()?.engine.as_ref()?;
+    kit_model::EngineVersion::parse(engine.engine_version.as_ref()?)
+}
+
+fn may_repeat_jobs(node: &models::Node) -> bool {
+    engine_version_of(node).is_none_or(|version| kit_model::FINISHED_JOBS.affects(version))
 }
 
 pub(crate) fn time_of(text: &Option<String>) -> Option<Timestamp> {
@@ -673,6 +688,18 @@ mod tests {
         };
         assert_eq!(hazard(1).await, Some(DrainHazard::AttemptsUsed));
         assert_eq!(hazard(2).await, None);
+    }
+
+    #[test]
+    fn jobs_are_safe_from_docker_29_6() {
+        let repeats = |version| {
+            let node = json!({ "Description": { "Engine": { "EngineVersion": version } } });
+            may_repeat_jobs(&serde_json::from_value(node).unwrap())
+        };
+        assert_eq!(
+            ["29.5.3", "dev", "29.6.0"].map(repeats),
+            [true, true, false]
+        );
     }
 
     #[tokio::test]
