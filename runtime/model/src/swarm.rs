@@ -74,6 +74,8 @@ pub struct OverlayNetwork {
     pub name: String,
     /// True for the network of published ports.
     pub is_ingress: bool,
+    /// False if Docker could not give it addresses, as with the subnet of another network.
+    pub is_allocated: bool,
     /// Size of its largest packets between nodes. Containers get 50 bytes less, for VXLAN's header.
     pub mtu: u32,
 }

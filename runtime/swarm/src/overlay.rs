@@ -59,7 +59,10 @@ fn overlay_network(network: &Value) -> Option<OverlayNetwork> {
     let overlay = OverlayNetwork {
         name: network["Name"].as_str()?.to_owned(),
         is_ingress: network["Ingress"] == true,
+        is_allocated: network["Driver"] == "overlay",
         mtu: mtu.unwrap_or(DEFAULT_MTU),
     };
-    (network["Driver"] == "overlay").then_some(overlay)
+    // Docker names the driver only after the allocation, which a new `ingress` still waits for.
+    let has_failed = network["Scope"] == "swarm" && network["Driver"] == "" && !overlay.is_ingress;
+    (overlay.is_allocated || has_failed).then_some(overlay)
 }

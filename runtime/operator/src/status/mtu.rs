@@ -6,7 +6,7 @@ use kit_swarm::MTU_OPTION;
 
 use super::conditions::{MAX_NAMES, list};
 use super::network::by_node;
-use crate::{ClusterView, MemberReport, Operator};
+use crate::MemberReport;
 
 /// Result of comparing the overlay networks with the nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -50,9 +50,9 @@ impl MemberReport {
     }
 }
 
-impl Operator {
+impl MtuCheck {
     /// Compares the overlay networks with the smallest limit in the facts of `members`.
-    pub(super) async fn check_mtu(&self, view: &ClusterView, members: &[MemberReport]) -> MtuCheck {
+    pub(super) fn of(networks: &[OverlayNetwork], members: &[MemberReport]) -> Self {
         let by_node = by_node(members);
         let nodes = || members.iter().filter(|member| member.is_in_swarm());
         let smallest = nodes()
@@ -70,24 +70,24 @@ impl Operator {
                 })
             })
             .min();
-        if let (Some(engine), Some(smallest)) = (&view.engine, smallest)
-            && let Ok(networks) = self.in_time(engine.overlay_networks()).await
-        {
-            if let Some(warning) = warning(&networks, smallest) {
-                return MtuCheck::TooLarge(warning);
+        if let Some(smallest) = smallest {
+            if let Some(warning) = warning(networks, smallest) {
+                return Self::TooLarge(warning);
             }
             if nodes().all(|member| {
                 member.mtu().is_some() && member.network().is_none_or(|network| network.is_settled)
             }) {
-                return MtuCheck::Fits;
+                return Self::Fits;
             }
         }
-        MtuCheck::Unknown
+        Self::Unknown
     }
 }
 
 fn warning(networks: &[OverlayNetwork], Limit { mtu, to, from }: Limit<'_>) -> Option<Finding> {
-    let too_large = networks.iter().filter(|network| network.mtu > mtu);
+    let too_large = networks
+        .iter()
+        .filter(|network| network.is_allocated && network.mtu > mtu);
     let names = list(too_large.map(|network| &network.name).sorted(), MAX_NAMES)?;
     let place = to.map_or(from.to_string(), |to| {
         format!("the path from {from} to {to}")
@@ -110,6 +110,7 @@ mod tests {
             [("web", 1500), ("ingress", 1400), ("db", 1450)].map(|(name, mtu)| OverlayNetwork {
                 name: name.to_owned(),
                 is_ingress: false,
+                is_allocated: true,
                 mtu,
             });
         let member = Address::from("workers.w1");

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_model::{
     DOCKER_DATA_PATH_PORT, Finding, NetworkFacts, NodeId, Spec, SwarmPort, SwarmSettings,
     describe_closed_port,
 };
 use kit_system::{OperatorError, ResultExt as _, codes};
 
+use super::conditions::{MAX_NAMES, list};
 use crate::{ClusterView, ConditionReport, MemberReport, MtuCheck, Operator, Report, Result};
 
 /// Code of a closed port.
@@ -133,6 +135,17 @@ impl PortCheck {
     }
 }
 
+/// Returns the warning about networks without addresses. On Docker 29.7.2, one of them also makes
+/// other networks "not found" by name (moby/moby@1b7bdd064c).
+fn allocation_warning(networks: &[kit_model::OverlayNetwork]) -> Option<String> {
+    let failed = networks.iter().filter(|it| !it.is_allocated);
+    let names = list(failed.map(|it| &it.name).sorted(), MAX_NAMES)?;
+    Some(format!(
+        "overlay networks have no addresses, so their tasks cannot start, and Docker 29 may not \
+         find other networks by name: {names}. Create them again with an unused subnet"
+    ))
+}
+
 impl Operator {
     /// Checks that the running Swarm has the settings of `spec`. Docker is asked, because a Swarm
     /// that was taken over may have others than the committed revision.
@@ -205,7 +218,12 @@ impl Operator {
                 .iter()
                 .filter_map(|member| data_path_warning(member, spec?)),
         );
-        report.mtu = self.check_mtu(view, members).await;
+        if let Some(engine) = &view.engine
+            && let Ok(networks) = self.in_time(engine.overlay_networks()).await
+        {
+            report.mtu = MtuCheck::of(&networks, members);
+            warnings.extend(allocation_warning(&networks));
+        }
         if let MtuCheck::TooLarge(finding) = &report.mtu {
             warnings.push(finding.to_string());
         }
