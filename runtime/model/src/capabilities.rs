@@ -18,6 +18,8 @@ pub struct NewHost {
     pub is_adopted: bool,
     /// True if it is a member already, and was installed again.
     pub is_reinstalled: bool,
+    /// True if it is a member already, and has a new IP address.
+    pub is_readdressed: bool,
     /// Description for a plan.
     pub what: String,
 }

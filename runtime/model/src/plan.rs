@@ -360,6 +360,9 @@ pub enum Condition {
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
+    /// An operator has found a host at another address, and has not committed that yet.
+    #[display("its host now has the address {ip}, and joins once a file with that `ip` is applied")]
+    HostReaddressed { ip: std::net::IpAddr },
     /// A host does not answer, and Kit cannot bring it back.
     #[display("host does not answer ({why}); {because}")]
     HostUnreachable {
@@ -732,6 +735,7 @@ impl Condition {
             Self::NodeStillReady { .. } => ("KIT7057", Routine),
             Self::HostRestarts { .. } => ("KIT7063", Other),
             Self::HostUnreachable { .. } | Self::HostRefuses { .. } => ("KIT7064", NeedsAction),
+            Self::HostReaddressed { .. } => ("KIT7141", Other),
             Self::BootFailed { .. } => ("KIT7065", Other),
             Self::StateFull { .. } => ("KIT7066", NeedsAction),
             Self::WaitingForSuccessor { .. } => ("KIT7067", Routine),

@@ -430,6 +430,17 @@ impl Spec {
         matches!(self.managers(), [only] if only == address)
     }
 
+    /// Returns the members that have another IP address than in `before`.
+    pub fn readdressed<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = &'a Address> {
+        let differs = |address: &&Address| {
+            before
+                .members
+                .get(*address)
+                .is_some_and(|it| it.ip != self.ip_of(address))
+        };
+        self.members.keys().filter(differs)
+    }
+
     /// Returns the fixed IP addresses of the managers, in the order of the file.
     #[must_use]
     pub fn manager_ips(&self) -> Vec<IpAddr> {

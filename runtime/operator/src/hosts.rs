@@ -15,6 +15,12 @@ pub(crate) fn host_refused(error: ProviderError) -> OperatorError {
     OperatorError::new(codes::HOST_REFUSED, &error.message).with_source(error)
 }
 
+fn other_host(member: &Address) -> OperatorError {
+    let why = format!("{member}: the host at its new `ip` does not have the disk of this member");
+    OperatorError::new(codes::HOST_REFUSED, why)
+        .with_help("check the address. Another host needs a member with another name")
+}
+
 /// Returns `MEMBER: PROBLEM` if the host of `member` has one.
 pub(crate) fn describe_host_problem(inventory: &Inventory, member: &Address) -> Option<String> {
     Some(format!("{member}: {}", host_problem(inventory, member)?))
@@ -27,6 +33,7 @@ impl Operator {
     pub(crate) async fn plan_hosts(
         &self,
         spec: &Spec,
+        committed: Option<&Spec>,
         changes: &mut Vec<PlannedChange>,
         engines: &mut Engines,
     ) -> Result<(Vec<String>, Vec<Address>)> {
@@ -37,9 +44,15 @@ impl Operator {
         engines.extend(plan.engines);
         let mut reinstalled = Vec::new();
         for (address, host) in plan.new {
+            let former = committed.and_then(|committed| committed.ip_of(&address));
+            if !host.is_readdressed && former.is_some() && former != spec.ip_of(&address) {
+                return Err(other_host(&address));
+            }
             reinstalled.extend(host.is_reinstalled.then(|| address.clone()));
             let change = if host.is_adopted {
                 ChangeKind::Adopt
+            } else if host.is_readdressed {
+                ChangeKind::Restart
             } else {
                 ChangeKind::Create
             };

@@ -4,8 +4,8 @@
 pub(crate) mod changes;
 pub(crate) mod comparison;
 pub(crate) mod cost;
-mod registries;
 mod docker;
+mod registries;
 pub(crate) mod review;
 pub(crate) mod values;
 
@@ -364,13 +364,15 @@ impl Operator {
             }
             let of_controllers = plan.changes.clone();
             let mut engines = view.map(ClusterView::engines).unwrap_or_default();
+            let committed = view.and_then(ClusterView::committed).map(|it| &**it);
             let checks = async {
                 self.check_machines(spec, &plan.changes).await?;
                 if !self.has_hosts() && !plan.simulated {
                     let unchecked = docker::check_offers(spec, &plan.changes, &mut engines).await?;
                     plan.warnings.extend(unchecked);
                 }
-                self.plan_hosts(spec, &mut plan.changes, &mut engines).await
+                self.plan_hosts(spec, committed, &mut plan.changes, &mut engines)
+                    .await
             };
             match checks.await {
                 Ok((warnings, reinstalled)) => {
@@ -379,6 +381,12 @@ impl Operator {
                     // The operator's login works, so this change restores the access of the managers.
                     plan.conditions
                         .retain(|it| !matches!(it.reason, Some(Condition::HostRefuses { .. })));
+                    // These describe a host at its former address.
+                    for address in committed.iter().flat_map(|it| spec.readdressed(it)) {
+                        plan.conditions
+                            .retain(|it| it.address.as_ref() != Some(address));
+                        plan.steps.retain(|it| it.address != *address);
+                    }
                     plan.warnings.extend(defect_warnings(&engines));
                     if let Some(view) = view {
                         plan.review.add_reinstalled(view, reinstalled);

@@ -104,6 +104,7 @@ fn next_step<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) -> Step
         give_up_after_failures(plan, address)?;
     }
     let Some(machine) = member.observed.newest() else {
+        host::check_address(plan, member)?;
         return replace_machine(plan, member, operation);
     };
     if let Some(HostProblem::Unreachable {

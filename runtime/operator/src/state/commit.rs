@@ -94,6 +94,9 @@ pub(crate) fn refused(refusal: ChangeRefused) -> OperatorError {
             "write the committed value again. A member with another ID starts with an empty volume; to give it this IP \
              address, remove the former member in one commit, and add it in the next"
         }
+        ChangeRefused::QuorumReaddressed { .. } => {
+            "change one manager at a time, in a cluster with at least three"
+        }
         ChangeRefused::EnsembleSize { .. } => {
             "add the script to the group; the page \"Ensembles\" of the documentation describes it"
         }

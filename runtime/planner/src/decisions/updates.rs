@@ -30,6 +30,10 @@ impl<'s> Decisions<'s> {
         else {
             return current;
         };
+        // A host cannot return to its former address.
+        if facts.inventory.self_reported && facts.spec.readdressed(former).any(|it| it == address) {
+            return current;
+        }
         if self.needs_new_data_volume(group, address, former) {
             return current;
         }

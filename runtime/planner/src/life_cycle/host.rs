@@ -29,6 +29,18 @@ fn host_unreachable(why: &str, because: &str) -> Condition {
     }
 }
 
+/// Waits for the revision with the address at which a stopped host is listed. Before that, Docker
+/// would start as the former node, which advertises the former address.
+pub(super) fn check_address(plan: &PlanBuilder<'_>, member: &MemberContext<'_>) -> StepResult {
+    let listed = member.observed.dead().and_then(|machine| machine.ip);
+    match listed.zip(plan.facts.spec.ip_of(&member.address)) {
+        Some((ip, declared)) if plan.facts.inventory.self_reported && ip != declared => {
+            Err(Condition::HostReaddressed { ip }.into())
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Runs the power command of a host after its node was down for the grace period. `why` is the
 /// error of the connection.
 pub(super) fn restart_host<'s>(

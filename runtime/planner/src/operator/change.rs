@@ -71,6 +71,9 @@ pub fn commit_revision(
     next.guard.may_end = false;
     next.guard.may_lose.clear();
     next.data_moves.add_changes(committed, new);
+    // Docker fixes the address of a node when it joins.
+    let readdressed = new.readdressed(committed).cloned();
+    next.approvals.extend(readdressed.map(Approval::Rejoin));
     next.paused_members
         .retain(|address, _| new.contains(address));
     // Each autoscaled group keeps the count that it has, within its new bounds.

@@ -1,4 +1,4 @@
-//! The hold of a new member that takes the place of a dead one (I32). A host with another IP address
+//! The hold of a new member that takes the place of a dead one (I32). Another host
 //! is another member, and Docker would start the waiting database there, on an empty volume.
 
 use std::collections::BTreeMap;

@@ -16,6 +16,7 @@ use super::connection::{Route, Session};
 use super::error::HostError;
 use super::host_list::{HostEntry, HostList};
 use super::inspect::{Facts, FoundSwarm, run_script};
+use super::new_address::former_ip;
 use super::preflight::{Candidate, check_takeover};
 use super::protocol::{Change, Enrollment, Report, Request, VolumeTags};
 use super::provider::{
@@ -228,6 +229,7 @@ impl SshProvider {
                             ip,
                             has_setup: has_setup(spec, &target.address),
                             data_path_port: spec.swarm.port(),
+                            former_ip: list.as_ref().and_then(|list| former_ip(list, ip, &facts)),
                             target,
                             facts,
                             is_listed: listed(&ip).is_some(),
@@ -248,6 +250,7 @@ impl SshProvider {
         for host in new.values() {
             if let Err(finding) = host
                 .check(&self.cluster, uid)
+                .and_then(|()| host.check_former_address(swarm.as_ref()))
                 .and_then(|()| host.check_node(swarm.as_ref().filter(|_| adopts)))
                 .and_then(|()| host.check_host_name(swarm.as_ref(), &new))
             {
@@ -382,7 +385,8 @@ impl SshProvider {
             login.run(install).await?;
         }
         if let Some(machine) = host.removed_machine() {
-            for change in [Change::Terminate(machine), Change::Leave] {
+            let leave = (!host.is_readdressed()).then_some(Change::Leave);
+            for change in std::iter::once(Change::Terminate(machine)).chain(leave) {
                 Route::Operator(login.clone()).change(uid, change).await?;
             }
             // Its node is gone.

@@ -36,6 +36,7 @@ mod evict;
 mod host_list;
 mod inspect;
 mod network;
+mod new_address;
 mod operator;
 mod preflight;
 mod protocol;

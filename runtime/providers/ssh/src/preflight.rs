@@ -28,6 +28,8 @@ pub(super) struct Candidate {
     pub(super) is_listed: bool,
     /// True if the cluster exists, and has no member at its IP address.
     pub(super) is_outside: bool,
+    /// Address at which the cluster has this host, if that is another one.
+    pub(super) former_ip: Option<IpAddr>,
 }
 
 impl Candidate {
@@ -48,15 +50,10 @@ impl Candidate {
     }
 
     /// Returns the machine that still runs on it, if the cluster removed the host while it did not
-    /// answer.
+    /// answer, or has it at another address.
     pub(super) fn removed_machine(&self) -> Option<MachineId> {
-        Some(
-            self.facts
-                .record()
-                .filter(|_| self.is_outside)?
-                .live_machine()?
-                .id(self.ip),
-        )
+        let record = self.facts.record().filter(|_| self.is_outside)?;
+        Some(record.live_machine()?.id(record.enrollment.ip))
     }
 
     /// True if it was installed again since it became a member.
@@ -69,6 +66,9 @@ impl Candidate {
         let what = match self.node() {
             Some(node) => format!(
                 "adopt node {node} on {ip}: install kitc; Docker and its containers keep running"
+            ),
+            None if self.is_readdressed() => format!(
+                "its host now has the address {ip}: Docker restarts, and joins as a new node with its images and volumes"
             ),
             None if self.removed_machine().is_some() => {
                 format!("set up host {ip} again: Docker restarts, and joins as a new node")
@@ -87,6 +87,7 @@ impl Candidate {
         };
         NewHost {
             is_adopted: self.node().is_some(),
+            is_readdressed: self.is_readdressed(),
             is_reinstalled: self.has_lost_state(),
             what,
         }
@@ -307,6 +308,7 @@ mod tests {
             data_path_port: kit_model::DOCKER_DATA_PATH_PORT,
             is_listed: false,
             is_outside: false,
+            former_ip: None,
         }
     }
 
@@ -347,6 +349,39 @@ mod tests {
             },
         );
         host.check_host_name(None, &new).unwrap_err();
+    }
+
+    #[test]
+    fn host_at_a_new_address_is_stopped_only_if_the_former_one_is_dead() {
+        let record = serde_json::json!({
+            "enrollment": {
+                "cluster": "shop", "uid": "u", "address": "managers.m1", "ip": "10.0.0.2",
+                "is_manager": true, "user": "admin", "port": 22,
+            },
+            "machine": {
+                "generation": 1, "token": "t", "content": "c", "created_wall_ms": 0,
+                "list_version": 1, "is_terminated": false,
+            },
+        });
+        let with = |fact| Candidate {
+            is_outside: true,
+            former_ip: Some(ip(2)),
+            ..manager(&[FRESH, NODE, &format!("fact record {record}\n"), fact])
+        };
+        let host = with("");
+        assert!(host.describe().is_readdressed);
+        assert!(
+            host.removed_machine()
+                .unwrap()
+                .as_str()
+                .starts_with("10.0.0.2-")
+        );
+        host.check_former_address(None).unwrap();
+        host.check_former_address(Some(&swarm(&["worker", "manager"])))
+            .unwrap_err();
+        with("fact ip 10.0.0.2\n")
+            .check_former_address(None)
+            .unwrap_err();
     }
 
     #[test]

@@ -28,6 +28,7 @@ pub(super) fn check(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     same_network(committed, new)?;
     check_resources(committed, new)?;
     same_pairing(committed, new)?;
+    quorum_keeps_addresses(committed, new)?;
     match committed.overlay_pool.zip(new.overlay_pool) {
         // Docker fixes the pool of overlay networks when the Swarm is formed.
         Some((formed, new)) if formed != new => Err(ChangeRefused::OverlayPool { formed, new }),
@@ -259,7 +260,8 @@ pub(super) fn refused_change(
 
 /// Describes a change of what a member keeps for life.
 fn changed_pairing(volume_kind: &str, was: &MemberSpec, is: &MemberSpec) -> Option<String> {
-    if was.ip != is.ip {
+    // The network decides about the address of a host.
+    if was.ip != is.ip && volume_kind != "ssh.Volume" {
         let [from, to] =
             [was.ip, is.ip].map(|ip| ip.map_or("none".to_owned(), |ip| ip.to_string()));
         return Some(format!("the IP address from {from} to {to}"));
@@ -287,14 +289,15 @@ fn changed_pairing(volume_kind: &str, was: &MemberSpec, is: &MemberSpec) -> Opti
 fn same_pairing(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     let volume_kind = new.provider.kind.replace(".Provider", ".Volume");
     for (address, member) in &new.members {
-        if let Some(known) = committed.members.get(address) {
-            if let Some(what) = changed_pairing(&volume_kind, known, member) {
-                return Err(ChangeRefused::Pairing {
-                    member: address.clone(),
-                    what,
-                });
-            }
-        } else if let Some(ip) = member.ip
+        let known = committed.members.get(address);
+        if let Some(what) = known.and_then(|known| changed_pairing(&volume_kind, known, member)) {
+            return Err(ChangeRefused::Pairing {
+                member: address.clone(),
+                what,
+            });
+        }
+        if let Some(ip) = member.ip
+            && committed.ip_of(address) != Some(ip)
             && let Some(owner) = committed
                 .members
                 .values()
@@ -308,4 +311,21 @@ fn same_pairing(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
         }
     }
     Ok(())
+}
+
+/// Refuses new addresses for so many managers that the others have no quorum. Each loses its vote
+/// until a leader lets it join again.
+fn quorum_keeps_addresses(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
+    let managers = committed.managers();
+    let changed = new
+        .readdressed(committed)
+        .filter(|it| managers.contains(it))
+        .count();
+    if changed == 0 || changed * 2 < managers.len() {
+        return Ok(());
+    }
+    Err(ChangeRefused::QuorumReaddressed {
+        changed,
+        managers: managers.len(),
+    })
 }

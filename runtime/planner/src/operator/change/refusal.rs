@@ -41,6 +41,11 @@ pub enum ChangeRefused {
         /// The change, such as "the IP address from 10.0.0.1 to 10.0.0.2".
         what: String,
     },
+    /// The hosts of most managers would get another IP address.
+    #[error(
+        "{changed} of {managers} managers would get another IP address, so no quorum would be left to let them join again"
+    )]
+    QuorumReaddressed { changed: usize, managers: usize },
     /// A new member would get the IP address of another one.
     #[error("{member} cannot get {ip}: it belongs to {owner} in the committed revision")]
     IpCrossed {

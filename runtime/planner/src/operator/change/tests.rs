@@ -441,3 +441,28 @@ fn last_order_for_a_member_counts() {
     let none = order(&paused, &spec, &m9, None);
     assert_eq!(none, Err(ChangeRefused::NoSuchAddress { address: m9 }));
 }
+
+#[test]
+fn host_with_a_new_address_joins_again_if_a_quorum_keeps_its_own() {
+    let hosts = |ends: [u8; 3]| {
+        let [a, b, c] = ends.map(|end| format!("10.0.0.{end}"));
+        let mut spec = spec(
+            &[("m1", &a, "1GiB"), ("m2", &b, "1GiB"), ("m3", &c, "1GiB")],
+            "a",
+        );
+        spec.provider = instance("ssh.Provider");
+        spec
+    };
+    let old = hosts([1, 2, 3]);
+    let change = |ends| commit(&state_of(&old), &old.revision, &old, &hosts(ends));
+    let approvals = Vec::from_iter(change([1, 9, 3]).unwrap().approvals);
+    assert_eq!(approvals, [Approval::Rejoin("managers.m2".into())]);
+    assert!(matches!(
+        change([1, 9, 8]),
+        Err(ChangeRefused::QuorumReaddressed { .. })
+    ));
+    assert!(matches!(
+        change([1, 3, 9]),
+        Err(ChangeRefused::IpCrossed { .. })
+    ));
+}
