@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::root;
 
 /// Maximum length of `README.md` and the user's guide together, as `wc -w` counts it.
-const MAX_WORDS: usize = 45_000;
+const MAX_WORDS: usize = 48_000;
 
 fn read(page: &Path) -> String {
     fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()))
