@@ -129,9 +129,12 @@ impl<'a> Departure<'a> {
             return None;
         }
         let is_other = |node: &&Node| node.id != self.node.id && stays(node);
+        // Docker knows nothing of probes.
+        let is_failing = |node: &&Node| swarm.failing.contains_key(&node.id);
         let targets = Vec::from_iter(
             health
                 .destinations_with_room()
+                .chain(health.destinations().filter(is_failing))
                 .filter(is_other)
                 .filter(|node| {
                     service.mode != ServiceMode::Global && may_stay(service, node, spec)
@@ -145,12 +148,15 @@ impl<'a> Departure<'a> {
                     .nodes
                     .iter()
                     .filter(is_other)
-                    .any(|node| image.is_on(&node.id));
+                    .any(|node| service.fits(node) && image.is_on(&node.id));
             return image
                 .ask(vec![self.node], Fallback::Nowhere)
                 .filter(|_| is_last_copy);
         }
-        let fallback = if targets.iter().any(|node| image.is_on(&node.id)) {
+        let fallback = if targets
+            .iter()
+            .any(|node| !is_failing(node) && image.is_on(&node.id))
+        {
             Fallback::OtherNode
         } else if self.ends && fits && keeps_image {
             Fallback::OwnNode
