@@ -2,11 +2,16 @@
 
 use std::time::Duration;
 
-use kit_model::{Address, Availability, Condition, Node, Phase, TransferPhase, short_duration};
+use kit_model::{
+    Address, Availability, Condition, Node, Phase, SwarmService, TransferPhase, short_duration,
+};
 
 use crate::facts::Facts;
 use crate::reconcile_state::timers::Timer;
 use crate::scheduling::images::{Departure, Fallback, Image, ImageOutlook, failed_pull};
+
+/// Maximum number of nodes in a pin for an image. Each costs two writes of its labels.
+const MAX_PINNED_NODES: usize = 16;
 
 impl<'s> Facts<'s> {
     /// True if the open operation of a node has taken its tasks, or does that next.
@@ -81,6 +86,13 @@ impl<'s> Facts<'s> {
             .collect()
     }
 
+    fn has_many_copies(&self, service: &SwarmService) -> bool {
+        Image::of(service, self.swarm)
+            .holders()
+            .nth(MAX_PINNED_NODES)
+            .is_some()
+    }
+
     /// Returns what keeps the tasks of a service on the node of `address`, if anything.
     pub(crate) fn image_obstacle(
         &self,
@@ -122,6 +134,7 @@ impl<'s> Facts<'s> {
             Fallback::OtherNode if outlook.service.starts_first() || outlook.service.has_data() => {
                 None
             }
+            Fallback::OtherNode if self.has_many_copies(outlook.service) => None,
             Fallback::OtherNode | Fallback::OwnNode => (!outlook.service.is_pinned_to_image())
                 .then_some(Condition::PinningToImage { service, why }),
             Fallback::Nowhere => {

@@ -94,14 +94,10 @@ fn stop(plan: &mut PlanBuilder<'_>, address: &Address, service: &str, why: Strin
 }
 
 fn pin_to_image<'s>(plan: &mut PlanBuilder<'s>, service: &'s SwarmService, why: &str) {
-    let swarm = plan.facts.swarm;
-    let image = Image::of(service, swarm);
-    let holders = swarm
-        .nodes
-        .iter()
-        .filter(|node| service.fits(node) && image.is_on(&node.id));
+    let image = Image::of(service, plan.facts.swarm);
     let pin = Pin {
-        nodes: holders
+        nodes: image
+            .holders()
             .map(|node| (node.id.as_str().into(), node.id.clone()))
             .collect(),
         max_per_node: None,

@@ -72,6 +72,14 @@ impl<'a> Image<'a> {
                 .any(|task| task.state == TaskState::Running && task.node.as_ref() == Some(node))
     }
 
+    /// Returns the nodes that have it, and fit its service.
+    pub(crate) fn holders(&self) -> impl Iterator<Item = &'a Node> {
+        self.swarm
+            .nodes
+            .iter()
+            .filter(|node| self.service.fits(node) && self.is_on(&node.id))
+    }
+
     /// True if a node is known to lack it. One with an earlier version of Kit reports no images.
     pub(crate) fn is_missing_on(&self, node: &NodeId) -> bool {
         self.swarm.images.contains_key(node) && !self.is_on(node)
