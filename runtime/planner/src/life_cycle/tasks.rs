@@ -257,13 +257,20 @@ pub(crate) fn stop_at_rejections(plan: &mut PlanBuilder<'_>) {
     {
         return;
     }
-    let Some((address, _)) = facts.data().nodes().find(|(_, node)| {
+    let drained = Vec::from_iter(facts.data().nodes().filter(|(_, node)| {
         node.is_ready() && node.availability == Availability::Drain && facts.is_departing(node)
-    }) else {
+    }));
+    if drained.is_empty() {
         return;
-    };
+    }
     for health in facts.services().unwrap_or_default() {
         let (service, guard) = (health.service, &plan.next_state.guard);
+        let Some((address, _)) = drained
+            .iter()
+            .find(|(_, node)| service.used_nodes.contains(&node.id))
+        else {
+            continue;
+        };
         let lost = service.rejected.min(health.missing());
         if !health.is_guarded()
             || health.coming > 0
