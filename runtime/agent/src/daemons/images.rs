@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kit_join::{NodeAnswer, NodeRequest, ask_managers};
 use kit_model::{ImageKey, MAX_IMAGE_NAMES, NodeImages, RegistryLogins};
 use kit_swarm::Engine;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::boot::{BootPaths, Steps};
@@ -24,6 +24,7 @@ const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 /// so the interval is also [`LIST_PAUSES`] times as long as the last list took.
 const LIST_EVERY: Duration = Duration::from_secs(10);
 const LIST_PAUSES: u32 = 200;
+const LONGEST_LIST_PAUSE: Duration = Duration::from_mins(2);
 
 /// Time after which a failed pull is repeated while it is ordered, and any result is forgotten
 /// while it is not.
@@ -49,30 +50,45 @@ impl Images {
     pub(super) async fn follow(&self, paths: &BootPaths, managers: &watch::Receiver<Vec<IpAddr>>) {
         let engine = Engine::at(&paths.socket);
         let mut pulled: BTreeMap<String, Pulled> = BTreeMap::new();
+        let mut running: BTreeMap<String, JoinSet<Pulled>> = BTreeMap::new();
         let (mut listed, mut list_at) = (None, Instant::now());
         loop {
             let ordered = self.ordered.borrow().clone();
             pulled.retain(|image, it| ordered.contains(image) || it.at.elapsed() < RESULT_LIFETIME);
-            let due = Vec::from_iter(ordered.into_iter().filter(|image| {
-                pulled
-                    .get(image)
-                    .is_none_or(|it| it.result.is_err() && it.at.elapsed() >= RESULT_LIFETIME)
-            }));
+            running.retain(|image, task| {
+                if let Some(Ok(result)) = task.try_join_next() {
+                    pulled.insert(image.clone(), result);
+                    list_at = Instant::now();
+                }
+                !task.is_empty()
+            });
+            let due = Vec::from_iter(
+                ordered
+                    .into_iter()
+                    .filter(|image| !running.contains_key(image))
+                    .filter(|image| {
+                        pulled.get(image).is_none_or(|it| {
+                            it.result.is_err() && it.at.elapsed() >= RESULT_LIFETIME
+                        })
+                    }),
+            );
             let managers = managers.borrow().clone();
             if !due.is_empty()
                 && let Some(NodeAnswer::RegistryLogins(logins)) =
                     ask(paths, &managers, &NodeRequest::RegistryLogins).await
             {
-                let results = join_all(due.iter().map(|image| pull(&engine, image, &logins))).await;
-                pulled.extend(due.into_iter().zip(results));
-                list_at = Instant::now();
+                for image in due {
+                    let task = pull(engine.clone(), image.clone(), logins.clone());
+                    running.insert(image, JoinSet::from_iter([task]));
+                }
             }
             let now = Instant::now();
             if now >= list_at {
                 list_at = now + LIST_EVERY;
                 if let Ok(keys) = engine.image_keys().await {
                     listed = Some(keys);
-                    list_at = list_at.max(now + now.elapsed() * LIST_PAUSES);
+                    list_at =
+                        now + (now.elapsed() * LIST_PAUSES).clamp(LIST_EVERY, LONGEST_LIST_PAUSE);
                 }
             }
             let report = listed.as_deref().map(|listed| report_of(listed, &pulled));
@@ -85,11 +101,11 @@ impl Images {
 }
 
 /// Pulls an image that this node lacks. The pull of one that it has could move its tag.
-async fn pull(engine: &Engine, image: &str, logins: &RegistryLogins) -> Pulled {
-    let was_present = engine.has_image(image).await;
+async fn pull(engine: Engine, image: String, logins: RegistryLogins) -> Pulled {
+    let was_present = engine.has_image(&image).await;
     let result = match was_present {
-        true => engine.check_registry(image, logins).await,
-        false => engine.pull_image(image, logins).await,
+        true => engine.check_registry(&image, &logins).await,
+        false => engine.pull_image(&image, &logins).await,
     };
     Pulled {
         at: Instant::now(),
