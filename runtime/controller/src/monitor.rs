@@ -183,6 +183,8 @@ impl Monitor {
                 let mut facts = facts.sanitized();
                 let is_manager = sender.is_manager && managers.contains(&from);
                 let witness = self.witness_order(&mut facts, (&sender.node, from), is_manager);
+                // An earlier version would also prune the images of services.
+                let spares_images = facts.contents.iter().any(|it| it.images.is_some());
                 if let Some(contents) = facts.contents.take() {
                     self.received
                         .lock()
@@ -208,7 +210,11 @@ impl Monitor {
                     self.managers.lock().insert(sender.node.clone());
                 }
                 NodeAnswer::Facts {
-                    prune_images_above: settings.prune_images_above.get(&group).copied(),
+                    prune_images_above: settings
+                        .prune_images_above
+                        .get(&group)
+                        .copied()
+                        .filter(|_| spares_images),
                     probes: self
                         .probes_of(&sender.node, now)
                         .map(|it| ProbeTargets { witness, ..it }),
