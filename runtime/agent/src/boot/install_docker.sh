@@ -16,7 +16,7 @@ own_key=/etc/apt/keyrings/kit-docker
 of_docker='docker-ce docker-ce-cli containerd.io'
 of_distribution='docker.io docker-cli containerd'
 timeouts='-o Acquire::http::Timeout=20 -o Acquire::Retries=1'
-options='' pauses=''
+options='' pauses='' packages='' flags=''
 
 fail() { # MESSAGE [EXIT CODE]
   echo "$1" >&2
@@ -31,7 +31,7 @@ attempt() {
     "$@" >"$scratch/log" 2>&1 && return
     [ -z "$pause" ] || sleep $pause
   done
-  error=$(grep -m 1 -E '^(E|W: (GPG|OpenPGP)[^:]*):' "$scratch/log" || tail -n 1 "$scratch/log")
+  error=$(grep -m 1 -E '^(E|W: (GPG|OpenPGP)[^:]*| .* : Depends):' "$scratch/log" || tail -n 1 "$scratch/log")
   return 1
 }
 
@@ -91,12 +91,12 @@ verify_repository() {
   attempt apt update || fail "cannot verify $url with the key $fingerprint: $error"
 }
 
-add_repository() {
-  options=''
+add_repository() { # [OPTIONS OF APT]
+  options=$1
   rm -f $own_list
   # apt refuses all sources if two entries for one repository name different keys.
   # shellcheck disable=SC2016  # apt expands it
-  ! apt-get indextargets --no-release-info --format '$(REPO_URI) $(RELEASE)' | grep -qxF "$url/ $suite" || return 0
+  ! apt-get $options indextargets --no-release-info --format '$(REPO_URI) $(RELEASE)' | grep -qxF "$url/ $suite" || return 0
   install -D -m 644 "$scratch/key" $own_key.$format
   source_line $own_key.$format >$own_list
 }
@@ -130,19 +130,27 @@ find_version() {
   fail "${url:-apt} does not offer $engine${version:+ $version}; it has: ${newest:-none}" 2
 }
 
+# Rehearses the installation with a copy of apt's configuration.
 check() {
   current && return
   check_package_manager
   make_scratch
   choose_engine
+  cp -RL ${own_list%/*} ${pin%/*} "$scratch"
+  rm -f "$scratch/${pin#/etc/apt/}"
+  own_list=$scratch/${own_list#/etc/apt/} own_key=$scratch/own
+  copy="$in_scratch -o Dir::Etc::SourceParts=${own_list%/*} -o Dir::Etc::PreferencesParts=$scratch/preferences.d"
+  options=$copy
   if [ "$source" = docker-ce ]; then
     ! lacks_authorities || fail "the package ca-certificates is not installed yet" 3
     verify_repository
-  else
-    options=$in_scratch
-    attempt update || fail "cannot read the lists of packages: $error"
+    find_version
+    add_repository "$copy"
   fi
-  find_version
+  attempt update || fail "cannot read the lists of packages: $error"
+  select_engine
+  select_client
+  attempt simulate || fail "cannot install $engine $wanted: $error"
   echo "$wanted"
 }
 
@@ -170,17 +178,32 @@ select_client() {
 # Sets $packages and $flags for the engine. A name with a final minus is removed.
 select_engine() {
   find_version
+  [ ! -e /var/lib/docker/kit/containerd-store ] || [ "$(echo "$wanted" | numbers | cut -d . -f 1)" -ge 24 ] ||
+    fail "the images and containers are in containerd's store, which $engine $wanted does not use"
   packages=$engine=$wanted others=$of_docker
   # The recommended plugins of the two sources have the same files, and declare no conflict.
   [ $engine = docker.io ] || others=$of_distribution flags=--no-install-recommends
   for package in $others; do
     ! installed $package >/dev/null || packages="$packages $package-" flags=--no-install-recommends
   done
-  # Docker tests each release with the containerd of its time.
+  # The pin keeps containerd back until the engine changes.
   [ $engine = docker.io ] || packages="$packages containerd.io"
   # The engine only recommends these, and some images install no recommended packages.
   [ -e /etc/ssl/certs/ca-certificates.crt ] || ! offered ca-certificates >/dev/null || packages="$packages ca-certificates"
   ! grep -qs Y /sys/module/apparmor/parameters/enabled || ! offered apparmor >/dev/null || packages="$packages apparmor"
+}
+
+apt_install() {
+  apt install --allow-downgrades --allow-change-held-packages -o APT::Get::Purge=false -o APT::Get::AutomaticRemove=false \
+    -o DPkg::Options::=--force-confdef -o DPkg::Options::=--force-confold "$@" $flags $packages
+}
+
+# Sets $removed to the packages that the installation removes. Fails unless all are parts of Docker.
+simulate() {
+  apt_install --simulate >"$scratch/steps" 2>&1 || { cat "$scratch/steps"; return 1; }
+  removed=$(awk '$1 == "Remv" { print $2 }' "$scratch/steps")
+  lost=$(echo "$removed" | grep -vE '^(docker|containerd|runc)' | xargs)
+  [ -z "$lost" ] || { echo "E: apt would also remove $lost"; return 1; }
 }
 
 # apt downloads all packages before it removes one.
@@ -188,14 +211,19 @@ install_packages() {
   update || return
   # A power cut may have interrupted an installation.
   dpkg --force-confdef --force-confold --configure -a
-  set -- install --allow-downgrades -o APT::Get::Purge=false -o APT::Get::AutomaticRemove=false $flags $packages
-  lost=$(apt --simulate "$@" | awk '$1 == "Remv" && $2 !~ /^(docker|containerd|runc)/ { print $2 }' | xargs)
-  [ -z "$lost" ] || { echo "E: apt would also remove $lost"; return 1; }
-  apt -o DPkg::Options::=--force-confdef -o DPkg::Options::=--force-confold "$@"
+  simulate && apt_install
+}
+
+# Installs Docker's own plugins in place of those that depended on docker.io.
+replace_plugins() {
+  for plugin in docker-buildx docker-compose; do
+    echo "$removed" | grep -q ^$plugin || continue
+    attempt apt install --no-remove --no-install-recommends $plugin-plugin || fail "cannot install $plugin-plugin: $error"
+  done
 }
 
 install_missing() {
-  needs_engine=true packages='' flags=''
+  needs_engine=true
   if [ "$1" = true ] && { [ -z "$source$version" ] || current >/dev/null; }; then needs_engine=false; fi
   $needs_engine || ! has docker || return 0
   # The network may be late, and a new machine often runs its first upgrade. A node that has an engine must not wait so long.
@@ -222,8 +250,8 @@ install_missing() {
   fi
   rm -f $pin
   attempt install_packages || fail "$error"
-  [ $engine = docker-ce ] || rm -f $own_list $own_key.*
-  echo $packages
+  if [ $engine = docker-ce ]; then replace_plugins; else rm -f $own_list $own_key.*; fi
+  echo $packages ${removed:+and removed $removed}
 }
 
 provide() {
