@@ -14,6 +14,9 @@ use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 const SCRIPT: &str = include_str!("install_docker.sh");
 
+/// File with which the script holds the packages.
+pub(super) const PIN: &str = "/etc/apt/preferences.d/kit-docker";
+
 /// Returns a shell script that runs `call` with the functions of `install_docker.sh`, for this
 /// declaration of Docker.
 #[must_use]
@@ -106,6 +109,10 @@ impl Machine<'_> {
 
     /// Docker's package starts it at once, so the volume and the labels must be ready.
     pub(super) async fn prepare_for_package(&mut self) -> Result<(), BootError> {
+        if self.is_host() && self.document.docker_version.is_none() {
+            // The pin of an earlier revision would keep `setup` from upgrading Docker.
+            kit_system::atomic_file::remove(PIN.as_ref()).with_kind(ErrorKind::File)?;
+        }
         self.move_containerd().await;
         ImageStore(self.paths).configure().await?;
         if !self.is_host() {
