@@ -122,12 +122,17 @@ pub(super) fn health_failure<'s>(
         .specs
         .get(revision)
         .and_then(|spec| spec.groups.get(&member.group.name));
+    // A source that has dropped the version must not stop patches and reboots.
+    let former = facts
+        .last_good(&member.group.name)
+        .and_then(|it| it.content_of(&member.address));
     if let Some(declared) = created_with.and_then(|group| group.docker_version.as_deref())
         && let Some(found) = member
             .observed
             .node_of(machine)
             .and_then(|it| it.engine_version)
         && !found.is_in(declared)
+        && former != Some(&machine.ownership.content)
     {
         return Ok(Some(format!(
             "it runs Docker {found} instead of {declared}"
