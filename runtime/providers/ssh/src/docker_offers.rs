@@ -71,6 +71,14 @@ impl SshProvider {
                 .and_then(EngineVersion::parse);
             plan.engines
                 .extend(running.map(|it| (host.target.address.clone(), it)));
+            let declared = spec
+                .group_of(&host.target.address)
+                .and_then(|it| it.docker_version.as_deref());
+            if let (Some(_), Some(running), Some(declared)) = (host.node(), running, declared)
+                && !running.is_in(declared)
+            {
+                plan.warnings.push(format!("{} keeps Docker {running} until its next update or repair, which installs {declared}", host.target.address));
+            }
         }
         let asked = spec.members.values().map(|member| async move {
             let ip = member
