@@ -68,7 +68,7 @@ impl Candidate {
                 "adopt node {node} on {ip}: install kitc; Docker and its containers keep running"
             ),
             None if self.is_readdressed() => format!(
-                "its host now has the address {ip}: Docker restarts, and joins as a new node with its images and volumes"
+                "its host now has the address {ip}: Docker restarts, and joins as a new node with its images and volumes; its node ID and labels set by hand are lost"
             ),
             None if self.removed_machine().is_some() => {
                 format!("set up host {ip} again: Docker restarts, and joins as a new node")
