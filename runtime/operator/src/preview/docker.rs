@@ -63,7 +63,17 @@ pub(super) async fn check_offers(
         };
         let version = match &group.docker_source {
             Some(DockerSource::DockerCe { repository, .. }) => match offered(repository).await {
-                Ok(offered) => Some(newest_in(&offered, series, name, repository)?),
+                Ok(suites) => {
+                    let lacking = suites
+                        .iter()
+                        .filter(|(_, list)| !list.iter().any(|it| it.is_in(series)));
+                    let lacking = lacking.map(|(suite, _)| suite).join(", ");
+                    if !lacking.is_empty() {
+                        unchecked(&format!("the repository lacks it for images of {lacking}"));
+                    }
+                    let offered = suites.into_iter().flat_map(|(_, list)| list).collect_vec();
+                    Some(newest_in(&offered, series, name, repository)?)
+                }
                 Err(error) => unchecked(&error.to_string()),
             },
             _ if running.iter().any(|(_, version)| version.is_in(series)) => None,
@@ -95,9 +105,9 @@ fn newest_in(
     })
 }
 
-/// Returns the versions in all lists that the repository has. They are not verified: each machine
+/// Returns the versions of each suite that the repository has. They are not verified: each machine
 /// checks the signature before it installs one.
-async fn offered(repository: &str) -> reqwest::Result<Vec<EngineVersion>> {
+async fn offered(repository: &str) -> reqwest::Result<Vec<(&'static str, Vec<EngineVersion>)>> {
     // Fails if a provider is already installed, which is then the same one.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let client = reqwest::Client::builder().timeout(TIMEOUT).build()?;
@@ -106,11 +116,17 @@ async fn offered(repository: &str) -> reqwest::Result<Vec<EngineVersion>> {
         format!("{root}/{distribution}/dists/{suite}/stable/binary-amd64/Packages")
     });
     let lists = join_all(urls.map(|url| read_list(&client, url))).await;
-    let (lists, errors): (Vec<_>, Vec<_>) = lists.into_iter().partition_result();
-    match errors.into_iter().next() {
-        Some(error) if lists.is_empty() => Err(error),
-        _ => Ok(lists.concat()),
-    }
+    let lists = SUITES
+        .into_iter()
+        .zip(lists)
+        .map(|((_, suite), list)| list.map(|list| (suite, list)));
+    let (lists, errors): (Vec<_>, Vec<_>) = lists.partition_result();
+    // A mirror may have only some suites.
+    let matters = |error: &reqwest::Error| {
+        lists.is_empty() || error.status() != Some(reqwest::StatusCode::NOT_FOUND)
+    };
+    let error = errors.into_iter().find(matters);
+    error.map_or(Ok(lists), Err)
 }
 
 async fn read_list(client: &reqwest::Client, url: String) -> reqwest::Result<Vec<EngineVersion>> {
