@@ -86,9 +86,10 @@ impl Condition {
                 "If it was installed again, check that your own `ssh` reaches it, and apply the file"
             }
             Self::PromotedByHand { .. } => "Demote it on a manager",
+            // After a drain or a reboot, a rollback would undo a revision that is not the cause.
             Self::ServiceHarmed(_) => &format!(
-                "The remaining machines stay. Undo a faulty revision with `{}`, or remove the cause and continue",
-                Kitc::Rollback
+                "The remaining machines stay. Remove the cause first; `{}` shows how",
+                Kitc::Explain(self.code().into())
             ),
             Self::WaitingForRoom {
                 is_overdue: true, ..

@@ -180,6 +180,7 @@ pub(super) fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> 
         Condition::NeedsOutage => {
             format!("to allow it, run `{command}` with the same options")
         }
+        Condition::ServiceHarmed(_) => format!("after that, `{command}` continues"),
         reason => format!(
             "`{command}` continues; `{}` has the details",
             Kitc::Explain(reason.code().into())
