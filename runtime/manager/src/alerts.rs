@@ -182,6 +182,10 @@ impl AlertTimers {
             self.observed_since.insert(timer, since);
             now.since(since) >= change.delay
         };
+        if let Observation::NoLeader { .. } = observation {
+            // This timer also runs with a majority, or a manager that comes and goes would reset both.
+            has_lasted(&AlertChange::start(CUT_OFF, None, String::new().into()));
+        }
         // Alerts of the whole cluster come first, and are sent even if the record is full.
         let (mut changes, of_members): (Vec<_>, _) = alerts
             .values()

@@ -234,6 +234,21 @@ fn minority_says_that_it_is_cut_off() {
 }
 
 #[test]
+fn manager_that_comes_and_goes_hides_no_missing_leader() {
+    let mut sender = Sender::new();
+    let lines = [1, 2, 1, 2].map(|answering| {
+        sender.observes(
+            Observation::NoLeader {
+                answering,
+                managers: 3,
+            },
+            30,
+        )
+    });
+    assert_eq!(lines.concat().len(), 1, "{lines:?}");
+}
+
+#[test]
 fn disk_at_the_limit_or_without_facts_sends_no_series() {
     let mut sender = Sender::new();
     assert_eq!(sender.sees(&[worker_with_disk(79)], 60), NOTHING);
