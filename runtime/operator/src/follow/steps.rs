@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use itertools::Itertools as _;
-use kit_model::{Address, Condition, Phase, SwarmService, TaskState, short_duration};
+use kit_model::{Address, Availability, Condition, Phase, SwarmService, TaskState, short_duration};
 use kit_planner::{Drift, DriftKind};
 
 use crate::ClusterView;
@@ -58,14 +58,14 @@ pub(super) fn explain_waits(drifts: &mut [Drift], view: &ClusterView) {
     }
 }
 
-/// Lists the first few services that still run on a member or slot.
+/// Lists the first few services that have yet to leave a member or slot.
 fn services_on(address: &Address, view: &ClusterView) -> Option<String> {
     let swarm = view.swarm.as_ref().ok()?;
-    let nodes = swarm
-        .nodes_of(address)
-        .map(|node| Some(&node.id))
-        .collect_vec();
     let runs_there = |service: &&SwarmService| {
+        let left = swarm
+            .nodes_of(address)
+            .filter(|node| node.availability != Availability::Active || !service.fits(node));
+        let nodes = left.map(|node| Some(&node.id)).collect_vec();
         service.tasks.iter().any(|task| {
             matches!(task.state, TaskState::Running | TaskState::Stopping)
                 && nodes.contains(&task.node.as_ref())
