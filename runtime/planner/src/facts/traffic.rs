@@ -40,6 +40,14 @@ impl<'s> Facts<'s> {
                 .is_some_and(|report| report.runs_keepalived && (report.serves || may_open()))
     }
 
+    /// True if a node reports that its ports or its overlay networks do not answer.
+    pub(crate) fn fails_requests(&self, node: &Node) -> bool {
+        self.swarm
+            .failing
+            .get(&node.id)
+            .is_some_and(|probe| probe.fails_requests())
+    }
+
     /// True while a new leader may still get the first report of a node with the floating IP `ip`.
     pub(crate) fn awaits_reports(&self, ip: IpAddr) -> bool {
         let is_unheard = |node: &Node| {

@@ -92,10 +92,15 @@ impl<'s> Gate<'_, 's> {
             .filter(|other| other.id != node.id)
             .filter(remains);
         // Members that have begun together must not wait for each other's operations.
-        let has_standby = others.chain(successors).any(|other| match operation {
-            Some(_) => decisions.keeps_ip(other),
-            None => decisions.is_standby(other),
-        });
+        let is_as_good = |other: &&Node| facts.fails_requests(node) || !facts.fails_requests(other);
+        let has_standby =
+            others
+                .chain(successors)
+                .filter(is_as_good)
+                .any(|other| match operation {
+                    Some(_) => decisions.keeps_ip(other),
+                    None => decisions.is_standby(other),
+                });
         (!has_standby).then_some((node, ip))
     }
 

@@ -197,6 +197,7 @@ fn has_better_peer(plan: &PlanBuilder<'_>, node: &Node) -> bool {
     facts.reads_tasks.set(true);
     let services = facts.swarm.workload.services().iter();
     let proxies = Vec::from_iter(services.filter(|service| has_host_port(service)));
+    let is_active = node.availability == Availability::Active;
     let failure = |it: &Node| facts.swarm.failing.get(&it.id);
     let serves_more = |peer: &Node| {
         let only_on = |one, other| {
@@ -204,8 +205,9 @@ fn has_better_peer(plan: &PlanBuilder<'_>, node: &Node) -> bool {
             services.filter(move |service| runs(service, one) && !runs(service, other))
         };
         let has_all = only_on(node, peer).next().is_none();
-        match (fails_requests(facts, node), fails_requests(facts, peer)) {
-            (false, true) => false,
+        match (facts.fails_requests(node), facts.fails_requests(peer)) {
+            (false, true) => !is_active && only_on(peer, node).next().is_some(),
+            _ if !is_active => true,
             (true, false) => has_all || proxies.iter().any(|it| runs(it, node) && runs(it, peer)),
             _ => {
                 has_all
@@ -218,26 +220,14 @@ fn has_better_peer(plan: &PlanBuilder<'_>, node: &Node) -> bool {
         peer.availability == Availability::Active
             && !facts.spec.removes(peer)
             && plan.is_standby(peer)
-            && (node.availability != Availability::Active || serves_more(peer))
+            && serves_more(peer)
     })
-}
-
-fn fails_requests(facts: &Facts<'_>, node: &Node) -> bool {
-    facts
-        .swarm
-        .failing
-        .get(&node.id)
-        .is_some_and(|probe| probe.fails_requests())
 }
 
 /// True if a node fails requests, and at least half of its group serves them. Fewer nodes might not
 /// bear the load, and a fault of most nodes is rarely theirs.
 fn leaves_load_balancer(facts: &Facts<'_>, node: &Node) -> bool {
-    let Some(own) = node
-        .address
-        .as_ref()
-        .filter(|_| fails_requests(facts, node))
-    else {
+    let Some(own) = node.address.as_ref().filter(|_| facts.fails_requests(node)) else {
         return false;
     };
     let group = || {
@@ -248,7 +238,7 @@ fn leaves_load_balancer(facts: &Facts<'_>, node: &Node) -> bool {
             .filter(|it| it.address.iter().any(|it| it.group() == own.group()))
     };
     let serves = |it: &&Node| {
-        !fails_requests(facts, it) && facts.traffic_of(it).is_some_and(|report| report.serves)
+        !facts.fails_requests(it) && facts.traffic_of(it).is_some_and(|report| report.serves)
     };
     group().filter(serves).count() * 2 >= group().count()
 }
