@@ -630,7 +630,7 @@ impl Executor {
             let failing = reports
                 .iter()
                 .filter_map(|(node, it)| Some((node.clone(), it.failed_probe?)));
-            swarm.failing = failing.collect();
+            swarm.set_failing(failing);
             swarm.traffic = reports;
         }
         Ok(Arc::new(swarm))

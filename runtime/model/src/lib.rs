@@ -32,6 +32,7 @@ mod effect_error;
 mod engine_releases;
 mod event;
 mod facts;
+mod failed_starts;
 mod fields;
 mod floating_ip;
 mod identity;

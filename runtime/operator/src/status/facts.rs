@@ -24,7 +24,7 @@ impl Operator {
         let monitor = self.read_monitor(&view, &mut []).await;
         if let Ok(swarm) = &mut view.swarm {
             swarm.add_contents(monitor.contents());
-            swarm.failing = monitor.failing(view.at.wall);
+            swarm.set_failing(monitor.failing(view.at.wall));
         }
         Ok(view)
     }

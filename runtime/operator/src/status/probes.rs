@@ -1,10 +1,8 @@
 //! Nodes that are ready and do not work: their failed probes, and the tasks that they do not start.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use kit_model::{
-    Address, Availability, Finding, Kitc, Node, NodeId, Probe, ProbeFacts, ServiceMode,
-    SwarmService, SwarmView, Task, TaskState, plain_text,
+    Address, Finding, Kitc, Node, NodeId, Probe, ProbeFacts, SwarmService, SwarmView, Task,
+    TaskState,
 };
 
 use super::facts::DISK_FULL;
@@ -14,9 +12,6 @@ use crate::{ConditionReport, MemberReport, Report};
 
 /// Code of each [`Probe`], in their order.
 pub const PROBE_CODES: [&str; 4] = ["KIT7130", "KIT7131", "KIT7132", "KIT7133"];
-
-/// Number of tasks of one service that a node must have failed to start. Docker remembers four.
-const FAILED_STARTS: usize = 3;
 
 /// Words of a failure, and its likely cause. The first match counts. They only explain a failure.
 #[rustfmt::skip]
@@ -86,7 +81,7 @@ impl Report {
         let members = by_node(&self.members);
         let mut found = Vec::new();
         let services = swarm.workload.services();
-        let mut starts = failed_starts(swarm);
+        let mut starts = swarm.failed_starts();
         for node in &swarm.nodes {
             let member = members.get(&node.id).filter(|it| it.must_work());
             let Some((member, probes)) = member.and_then(|it| Some((it, it.probes()?))) else {
@@ -144,63 +139,6 @@ fn replaces_port(service: &SwarmService, node: &Node) -> bool {
         })
 }
 
-/// Returns one [`failed_start`] for each node that has any.
-fn failed_starts(swarm: &SwarmView) -> BTreeMap<&NodeId, String> {
-    let mut found = BTreeMap::new();
-    for service in swarm.workload.services() {
-        let with_error = service.tasks.iter().filter(|task| task.error.is_some());
-        let nodes = BTreeSet::from_iter(with_error.filter_map(|task| task.node.as_ref()));
-        found.extend(
-            nodes
-                .into_iter()
-                .filter_map(|id| Some((id, failed_start(service, swarm.node(id)?)?))),
-        );
-    }
-    found
-}
-
-/// Describes a task that hangs on `node`, or a service that keeps failing to start only there. The
-/// container of the probe has no network, image or mount that could cause this.
-fn failed_start(service: &SwarmService, node: &Node) -> Option<String> {
-    let here = || {
-        service
-            .tasks
-            .iter()
-            .filter(|task| task.node.as_ref() == Some(&node.id))
-    };
-    let errors = || here().filter_map(|task| task.error.as_deref());
-    let last = errors().next_back()?;
-    let describe = |error| {
-        format!(
-            "service {}: {}",
-            service.name,
-            plain_text(error, usize::MAX)
-        )
-    };
-    if let Some(hang) = errors().find(|error| error.starts_with(Task::HANGS)) {
-        return Some(describe(hang));
-    }
-    let count = |state| service.tasks.iter().filter(|it| it.state == state).count();
-    let running = count(TaskState::Running);
-    let is_wanted = match service.mode {
-        ServiceMode::Replicated(replicas) => {
-            running + count(TaskState::Starting) + count(TaskState::Unplaced) < replicas as usize
-        }
-        ServiceMode::Global => true,
-        ServiceMode::Job => false,
-    };
-    // In a rollout, the tasks on other nodes may have another version.
-    let runs_elsewhere = running > 0 && !service.is_updating && service.hazard.is_none();
-    // A program that has run and exited is a matter of its service, and so is one that a reboot ended.
-    let is_refusal =
-        |error: &&str| !error.starts_with("task: ") && !error.starts_with("No such container");
-    let keeps_failing = here()
-        .all(|it| matches!(it.state, TaskState::Failed | TaskState::Restarting))
-        && errors().rev().take_while(is_refusal).count() >= FAILED_STARTS;
-    let fits = node.availability == Availability::Active && service.fits(node);
-    (is_wanted && fits && runs_elsewhere && keeps_failing).then(|| describe(last))
-}
-
 fn condition(address: &Address, probe: Probe, why: &str) -> ConditionReport {
     let (code, words) = (PROBE_CODES[probe as usize], why.to_lowercase());
     let effect = match probe {
@@ -234,42 +172,7 @@ fn condition(address: &Address, probe: Probe, why: &str) -> ConditionReport {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-
-    /// Returns the finding for a global service with three failed tasks on `n1`, and one `other` task.
-    fn finding(error: &str, other: (&str, TaskState)) -> Option<String> {
-        let task = |(node, state): (&str, _), error: Option<&str>| Task {
-            node: Some(node.into()),
-            state,
-            error: error.map(str::to_owned),
-            reserved: kit_model::Resources::NONE,
-        };
-        let mut service = SwarmService::new("web", ServiceMode::Global);
-        service.tasks = vec![task(("n1", TaskState::Failed), Some(error)); 3];
-        service.tasks.push(task(other, None));
-        let node = json!({
-            "id": "n1", "role": "worker", "availability": "active", "state": "ready",
-            "running_tasks": 0, "labels": {}, "version": 1,
-        });
-        failed_start(&service, &serde_json::from_value(node).unwrap())
-    }
-
-    #[test]
-    fn node_is_named_only_for_tasks_that_start_elsewhere() {
-        let error = "network sandbox join failed";
-        assert_eq!(
-            finding(error, ("n2", TaskState::Running)).unwrap(),
-            format!("service web: {error}")
-        );
-        assert_eq!(finding(error, ("n2", TaskState::Failed)), None);
-        assert_eq!(finding(error, ("n1", TaskState::Running)), None);
-        assert_eq!(
-            finding("task: non-zero exit (1)", ("n2", TaskState::Running)),
-            None
-        );
-    }
 
     #[test]
     fn unknown_failure_has_its_words_a_cause_and_a_page() {
