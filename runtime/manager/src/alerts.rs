@@ -58,6 +58,9 @@ const OBSERVATION_DELAY: Duration = Duration::from_secs(90);
 /// Time for which an alert must be over.
 const END_DELAY: Duration = Duration::from_secs(10);
 
+/// The same for a failed probe. A finding pauses while a task or a witness starts again.
+const PROBE_END_DELAY: Duration = Duration::from_mins(1);
+
 /// Time after which a new leader reports all conditions: it waits for the former lease, and checks
 /// no nodes in its first minute.
 const CONDITIONS_KNOWN_AFTER: Duration = Duration::from_secs(90);
@@ -127,7 +130,10 @@ impl AlertChange {
             resolved: true,
             message: problem.to_owned(),
             problem: None,
-            delay: END_DELAY,
+            delay: match PROBE_CODES.contains(&split(key).0) {
+                true => PROBE_END_DELAY,
+                false => END_DELAY,
+            },
         }
     }
 
@@ -399,8 +405,13 @@ fn is_over(key: &str, report: &Report, knows_conditions: bool) -> bool {
             is_ready
                 && report.services.is_some()
                 && member.is_none_or(|it| {
-                    it.probes()
-                        .is_some_and(|it| it.is_settled && it.failures.is_empty())
+                    it.probes().is_some_and(|it| {
+                        it.is_settled
+                            && it
+                                .failures
+                                .keys()
+                                .all(|probe| PROBE_CODES[*probe as usize] != kind)
+                    })
                 })
         }
         DISK_FILLING => disk_is(has_room),

@@ -18,7 +18,7 @@ pub const WITNESSES: usize = 3;
 const MAX_OFFERS: usize = 16;
 
 /// Maximum length of a failure, and that of a name or of a connection's error.
-const MAX_FAILURE_CHARS: usize = 400;
+const MAX_FAILURE_CHARS: usize = 1000;
 const MAX_NAME_CHARS: usize = 64;
 
 /// A probe. The failure of a later one is worse for the node's clients.

@@ -91,10 +91,17 @@ impl Report {
             if let Some(why) = starts.remove(&node.id) {
                 failures.entry(Probe::Tasks).or_insert(why);
             }
+            // One condition for both directions.
+            let names_path = |other: &MemberReport| {
+                other.address < member.address
+                    && other
+                        .probes()
+                        .is_some_and(|it| it.unreached.contains_key(&node.id))
+            };
             for (other, (network, error)) in &probes.unreached {
                 if let Some(other) = members
                     .get(other)
-                    .filter(|it| it.must_work() && !it.fails(Probe::Overlay))
+                    .filter(|it| it.must_work() && !it.fails(Probe::Overlay) && !names_path(it))
                 {
                     let why = format!("network {network}, to {}: {error}", other.address);
                     failures.entry(Probe::Overlay).or_insert(why);
@@ -105,11 +112,9 @@ impl Report {
                 Probe::Overlay => !self.has_closed_port(member, node),
                 Probe::Tasks | Probe::Disk => true,
             } && !member.has_explanation(*probe));
-            found.extend(
-                failures
-                    .iter()
-                    .map(|(probe, why)| condition(&member.address, *probe, why)),
-            );
+            found.extend(failures.iter().map(|(probe, why)| {
+                condition(&member.address, *probe, why, swarm.nodes.len() > 1)
+            }));
         }
         for condition in found {
             if let Some(member) = self
@@ -139,7 +144,19 @@ fn replaces_port(service: &SwarmService, node: &Node) -> bool {
         })
 }
 
-fn condition(address: &Address, probe: Probe, why: &str) -> ConditionReport {
+/// Leaves out the middle of a long error, so that a notification has room for the cause and the
+/// command. Docker names the step first, and the reason last.
+fn shortened(why: &str) -> String {
+    const START: usize = 40;
+    const END: usize = 130;
+    let mut letters = Vec::from_iter(why.chars());
+    if letters.len() > START + END {
+        letters.splice(START..letters.len() - END, ['…']);
+    }
+    String::from_iter(letters)
+}
+
+fn condition(address: &Address, probe: Probe, why: &str, has_peers: bool) -> ConditionReport {
     let (code, words) = (PROBE_CODES[probe as usize], why.to_lowercase());
     let effect = match probe {
         Probe::Tasks => "tasks do not start on it",
@@ -148,7 +165,7 @@ fn condition(address: &Address, probe: Probe, why: &str) -> ConditionReport {
         Probe::Ports => "a published port does not answer",
     };
     let command = match probe {
-        Probe::Disk => Kitc::Drain(address.into()),
+        Probe::Disk if has_peers => Kitc::Drain(address.into()),
         Probe::Ports if words.contains("ip_forward is 0") => {
             Kitc::ssh(address, ["sudo", "sysctl", "-w", "net.ipv4.ip_forward=1"])
         }
@@ -157,7 +174,7 @@ fn condition(address: &Address, probe: Probe, why: &str) -> ConditionReport {
     let cause = CAUSES
         .iter()
         .find(|it| it.0 == probe && words.contains(it.1));
-    let problem = format!("{effect}: {why}");
+    let problem = format!("{effect}: {}", shortened(why));
     ConditionReport {
         address: Some(address.clone()),
         message: Finding {
@@ -177,7 +194,8 @@ mod tests {
     #[test]
     fn unknown_failure_has_its_words_a_cause_and_a_page() {
         for probe in [Probe::Tasks, Probe::Disk, Probe::Overlay, Probe::Ports] {
-            let found = condition(&"web.a".into(), probe, "odd");
+            let found = condition(&"web.a".into(), probe, &("step: ".repeat(60) + "odd"), true);
+            assert!(found.message.to_string().len() < 320);
             assert!(found.message.to_string().contains(": odd. Likely cause: "));
             assert!(kit_model::condition_pages().any(|page| page[0] == found.code));
         }
