@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_model::{
     Agreement, Endpoint, NodeId, WITNESSES, WitnessOrder, WitnessReport, WitnessTargets,
 };
@@ -119,12 +120,14 @@ impl WitnessBoard {
                     .filter(|it| index < WITNESSES && it.port().is_some())
                     .cloned(),
             );
-            lacking.retain(|network, count| {
-                let found = theirs().find(|it| it.network() == Some(network));
-                endpoints.extend(found.cloned());
-                *count -= usize::from(found.is_some());
-                *count > 0
-            });
+            let networks = theirs().filter_map(|it| Some((it.network()?, it)));
+            for (network, endpoint) in networks.dedup_by(|one, other| one.0 == other.0) {
+                if let Some(count) = lacking.get_mut(network) {
+                    *count -= 1;
+                    endpoints.insert(endpoint.clone());
+                }
+            }
+            lacking.retain(|_, count| *count > 0);
             if !endpoints.is_empty() {
                 targets.insert(other.clone(), (entry.ip, endpoints));
             }

@@ -133,12 +133,16 @@ impl WitnessReport {
     /// Limits the size, and removes markup.
     #[must_use]
     pub fn sanitized(mut self) -> Self {
-        let mut counts = [0; 2];
-        self.offers.retain(|offer| {
-            let count = &mut counts[usize::from(offer.port().is_some())];
-            *count += 1;
-            *count <= MAX_OFFERS && offer.is_plain()
-        });
+        let (mut ports, networks): (Vec<_>, Vec<_>) = self
+            .offers
+            .into_iter()
+            .filter(Endpoint::is_plain)
+            .partition(|it| it.port().is_some());
+        ports.sort_by_key(Endpoint::port);
+        self.offers = [ports, networks]
+            .into_iter()
+            .flat_map(|all| all.into_iter().take(MAX_OFFERS))
+            .collect();
         let mut room = 2 * MAX_OFFERS * WITNESSES;
         self.results.retain(|node, results| {
             results.retain(|(endpoint, _)| endpoint.is_plain());

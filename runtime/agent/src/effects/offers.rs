@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 use std::{fs, io};
 
 use futures_util::future::join_all;
@@ -22,6 +23,9 @@ type Reached = BTreeMap<u16, BTreeSet<NodeId>>;
 /// Maximum number of ports in it. Docker may choose another one for each task.
 const MAX_REACHED: usize = 256;
 
+/// Time for which a task may refuse connections. One that stops closes its port first.
+const TASK_STOPS_WITHIN: Duration = Duration::from_secs(75);
+
 pub(crate) struct Offers<'a> {
     effects: &'a Effects,
     /// File with [`Reached`]. It outlasts a reboot, at which many faults of a firewall begin.
@@ -34,6 +38,8 @@ pub(crate) struct Offers<'a> {
     /// A port that this node finds silent without a witness, and the reason.
     own_finding: Option<(u16, String)>,
     streak: Streak,
+    /// Ports that refuse this node itself.
+    refusals: BTreeMap<Endpoint, Streak>,
 }
 
 impl<'a> Offers<'a> {
@@ -47,6 +53,7 @@ impl<'a> Offers<'a> {
             own: None,
             own_finding: None,
             streak: Streak::default(),
+            refusals: BTreeMap::new(),
         }
     }
 
@@ -80,7 +87,7 @@ impl<'a> Offers<'a> {
         report
     }
 
-    /// Removes the ports that have never listened: a task may need minutes for that, and a port of the
+    /// Removes the ports that refuse: a task may need minutes until it listens, and a port of the
     /// mesh may be for UDP. Returns the port of a task that has stopped answering.
     async fn connect_to_own_ports(
         &mut self,
@@ -89,31 +96,35 @@ impl<'a> Offers<'a> {
     ) -> Option<(u16, String)> {
         let own = self.own?;
         let is_of_mesh = |it: &Endpoint| matches!(it, Endpoint::MeshPort(_));
+        let is_unrouted =
+            |it: &Endpoint| matches!(it, Endpoint::MeshPort(port) if mesh.unrouted.contains(port));
+        offers.retain(|it| !is_unrouted(it) || self.answered.contains(it));
         let mut attempts = Vec::new();
         for offer in offers.iter().cloned() {
-            let is_due = |port: &u16| {
-                !is_of_mesh(&offer)
-                    || !(self.answered.contains(&offer) || mesh.unrouted.contains(port))
-            };
-            if let Some(port) = offer.port().filter(is_due) {
+            let is_due = !is_of_mesh(&offer) || !self.answered.contains(&offer);
+            if let Some(port) = offer.port().filter(|_| is_due) {
                 attempts.push(async move { (offer, port, connect((own, port)).await) });
             }
         }
         self.answered.retain(|it| offers.contains(it));
-        let mut silent = None;
+        let (mut silent, mut refusals) = (None, std::mem::take(&mut self.refusals));
         for (offer, port, result) in join_all(attempts).await {
-            match result {
-                Ok(()) => drop(self.answered.insert(offer)),
-                Err(error) if self.answered.contains(&offer) => {
-                    silent = Some((port, error.to_string()))
-                }
-                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                    offers.remove(&offer);
-                }
-                Err(_) => {}
+            let Err(error) = result else {
+                self.answered.insert(offer);
+                continue;
+            };
+            let mut why = self.answered.contains(&offer).then(|| error.to_string());
+            if error.kind() == io::ErrorKind::ConnectionRefused {
+                offers.remove(&offer);
+                let streak = refusals.remove(&offer).unwrap_or_default();
+                why = self
+                    .refusals
+                    .entry(offer)
+                    .or_insert(streak)
+                    .add(why, TASK_STOPS_WITHIN);
             }
+            silent = silent.or(why.map(|why| (port, why)));
         }
-        offers.retain(|it| !is_of_mesh(it) || self.answered.contains(it));
         silent
     }
 
@@ -232,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn port_is_offered_once_its_task_listens() {
+    async fn port_is_offered_while_its_task_listens_and_fails_after_the_time_for_a_stop() {
         let (effects, own) = (Effects::new(), IpAddr::from([127, 0, 0, 1]));
         let mut offers = Offers::new(&effects, PathBuf::new());
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
@@ -243,16 +254,19 @@ mod tests {
                 all: [Endpoint::HostPort { port, id: 1 }].into(),
                 ..Endpoints::default()
             };
-            offers
+            let report = offers
                 .report(endpoints, Some(own), &MeshFacts::default())
-                .await
-                .offers
-                .len()
+                .await;
+            (report.offers.len(), offers.own_finding.is_some())
         };
-        assert_eq!(offered().await, 0);
+        assert_eq!(offered().await, (0, false));
         let listener = socket.listen(8).unwrap();
-        assert_eq!(offered().await, 1);
+        assert_eq!(offered().await, (1, false));
         drop(listener);
-        assert_eq!(offered().await, 1);
+        assert_eq!(offered().await, (0, false));
+        tokio::time::pause();
+        tokio::time::advance(TASK_STOPS_WITHIN).await;
+        tokio::time::resume();
+        assert_eq!(offered().await, (0, true));
     }
 }

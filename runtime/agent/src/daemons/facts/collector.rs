@@ -46,6 +46,8 @@ pub(super) struct Collector<'a> {
     offers: Offers<'a>,
     /// ID of the network of the routing mesh, until Docker fails to describe it.
     ingress: Option<String>,
+    /// Those of the last report. They bridge one error of Docker, which must not end a failure.
+    endpoints: Endpoints,
     /// Directories with Docker's data.
     directories: Vec<PathBuf>,
     /// Time and result of the last `needs-restarting`.
@@ -81,6 +83,7 @@ impl<'a> Collector<'a> {
             effects,
             offers: Offers::new(effects, paths.file(REACHED_PORTS)),
             ingress: None,
+            endpoints: Endpoints::default(),
             directories: vec![paths.state.clone()],
             packages_checked: None,
             needs_restart: false,
@@ -238,9 +241,10 @@ impl<'a> Collector<'a> {
             None => self.engine.ingress_id().await.unwrap_or_default(),
             known => known,
         };
-        let mut endpoints = Endpoints::default();
+        let mut endpoints = std::mem::take(&mut self.endpoints);
         if let Ok(discovery) = self.engine.discovery(ingress.as_deref()).await {
             (self.ingress, endpoints) = (ingress, discovery.endpoints);
+            self.endpoints.clone_from(&endpoints);
             self.prober.uses_esp = discovery.is_encrypted;
             // A task is entered a moment after its start, so it must be missing twice.
             let mut missing = std::mem::replace(&mut self.unregistered, discovery.unregistered);
