@@ -62,6 +62,9 @@ pub struct FloatingIpFacts {
     /// A router that advertises another address with the same VRRP ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub neighbor: Option<Ipv4Addr>,
+    /// False while its group [uses the legacy VRRP](crate::TrafficOrder::uses_legacy_vrrp).
+    #[serde(default)]
+    pub has_password: bool,
 }
 
 /// Reason why a node cannot take a floating IP. Its log has the details.

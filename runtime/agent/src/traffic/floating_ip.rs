@@ -73,6 +73,7 @@ pub(crate) struct State {
     since: Instant,
     fault: Option<FloatingIpFault>,
     neighbor: Option<Ipv4Addr>,
+    has_password: bool,
 }
 
 impl State {
@@ -83,6 +84,7 @@ impl State {
             age: self.since.elapsed(),
             fault: self.fault,
             neighbor: self.neighbor,
+            has_password: self.has_password,
         }
     }
 }
@@ -161,6 +163,7 @@ impl Keepalived {
                                 since: same.map_or_else(Instant::now, |state| state.since),
                                 fault: failure.map(|(_, fault)| fault),
                                 neighbor: neighbors.of(ip),
+                                has_password: order.iter().all(|it| it.legacy_ip != Some(ip)),
                             }
                         });
                 let next = Vec::from_iter(next);

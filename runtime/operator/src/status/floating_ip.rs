@@ -84,7 +84,13 @@ impl Report {
                 let command = Kitc::Explain(FLOATING_IP.into());
                 ConditionReport::urgent(FLOATING_IP, text, Some(command))
             }));
-        if let Some(router) = nodes.iter().find_map(|(_, facts)| facts.neighbor) {
+        let old = self.names_of(|it| it.group == name && it.probes().is_none());
+        if let Some(old) = old.filter(|_| nodes.iter().any(|(_, facts)| !facts.has_password)) {
+            self.warnings.push(format!(
+                "the floating IP {ip} can disturb a router with the same VRRP ID until these nodes \
+                 report with this version of Kit: {old}"
+            ));
+        } else if let Some(router) = nodes.iter().find_map(|(_, facts)| facts.neighbor) {
             self.warnings.push(format!(
                 "the router {router} uses the VRRP ID {vrrp_id} of the floating IP {ip}, and may log \
                  Kit's advertisements as errors: give {name} another `vrrp_id`"
@@ -139,6 +145,7 @@ mod tests {
                     age,
                     fault,
                     neighbor: None,
+                    has_password: true,
                 },
             )
         });
