@@ -114,6 +114,9 @@ pub struct Report {
     /// Services of the Swarm. None if their tasks are unknown.
     #[serde(skip_serializing_if = "has_no_services")]
     pub services: Option<ServicesReport>,
+    /// True if Docker has failed to list them. A warning has its error.
+    #[serde(skip)]
+    pub are_tasks_unreadable: bool,
     /// Data that the failure of a machine would delete or leave behind.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub data_at_risk: Vec<DataRisk>,
@@ -434,6 +437,8 @@ impl Operator {
             members,
             unmanaged_nodes: view.unmanaged_nodes().map(NodeReport::new).collect(),
             services: swarm.and_then(|swarm| ServicesReport::from_swarm(swarm, has_empty_group)),
+            are_tasks_unreadable: swarm
+                .is_some_and(|it| matches!(it.workload, kit_model::Workload::Unreadable(_))),
             autoscaling: view.autoscaling(),
             load_balancers: listing.load_balancers.clone(),
             controllers: view.controllers.values().cloned().collect(),

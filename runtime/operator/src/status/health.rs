@@ -101,6 +101,7 @@ impl Report {
             {
                 Health::Degraded
             }
+            () if self.are_tasks_unreadable => Health::Unknown,
             () if self.services.iter().any(|it| !it.down.is_empty()) => Health::Degraded,
             () if self.services.iter().any(|it| !it.starting.is_empty()) => Health::Updating,
             () if self.resources.iter().all(|one| one.ready) => Health::Healthy,
@@ -277,6 +278,7 @@ impl Report {
             }
             Health::Unknown if !self.listed => "the provider did not list all machines".into(),
             Health::Unknown if all == 0 => "the committed revision cannot be read".into(),
+            Health::Unknown if self.are_tasks_unreadable => "Docker did not list the tasks".into(),
             Health::Unknown => format!("{ready} of {nodes} ready; the others are not known yet"),
             Health::Destroyed => {
                 let volumes = list(self.volumes.iter(), MAX_ROWS_PER_GROUP).unwrap_or_default();
