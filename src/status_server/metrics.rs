@@ -307,7 +307,7 @@ fn facts_of(report: &Report, out: &mut Exposition) {
         "A probe that a node fails: disk, tasks, ports or overlay; always 1.",
     );
     for member in in_swarm() {
-        for probe in member.probes().iter().flat_map(|it| it.failures.keys()) {
+        for probe in member.failed_probes() {
             out.sample(
                 &[("member", member.address.as_str()), ("probe", probe.into())],
                 1,

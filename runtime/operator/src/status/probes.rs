@@ -45,6 +45,18 @@ impl MemberReport {
         self.facts.as_ref()?.probes.as_ref()
     }
 
+    /// Returns the probes that it reports as failed, or for which the status names it.
+    pub fn failed_probes(&self) -> impl Iterator<Item = Probe> {
+        let is_named = |probe: Probe| {
+            self.conditions
+                .iter()
+                .any(|it| it.code == PROBE_CODES[probe as usize])
+        };
+        let all = [Probe::Tasks, Probe::Disk, Probe::Overlay, Probe::Ports];
+        all.into_iter()
+            .filter(move |probe| self.fails(*probe) || is_named(*probe))
+    }
+
     fn fails(&self, probe: Probe) -> bool {
         self.probes()
             .is_some_and(|it| it.failures.contains_key(&probe))
