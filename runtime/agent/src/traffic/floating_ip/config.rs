@@ -24,7 +24,7 @@ impl Instance {
         format!("kit_{}", self.address.ip)
     }
 
-    /// `settings` are the lines that all instances of a node share.
+    /// `settings` are the lines that depend on the node.
     fn render(&self, settings: &str) -> String {
         let (FloatingIp { ip, vrrp_id }, interface, name) =
             (self.address, &self.interface, self.name());
@@ -67,18 +67,20 @@ pub(super) fn render(instances: &[Instance], own: IpAddr, is_on_incus: bool) -> 
         IpAddr::V4(own) => own.to_ipv6_mapped().octets(),
         IpAddr::V6(own) => own.octets(),
     };
-    let mut settings = format!("priority {}", 128 + u32::from(low) * 41 % 127);
-    if is_on_incus {
-        settings += &format!("\n  mcast_src_ip 169.254.{}.{low}", high % 128);
-    }
-    // On Incus, all addresses are in one subnet.
-    let route = instances
-        .first()
-        .filter(|_| is_on_incus)
-        .map(link_local_route);
-    route
+    let priority = format!("priority {}", 128 + u32::from(low) * 41 % 127);
+    // `rp_filter` accepts the link-local range on one interface only.
+    let link_local = instances.first().filter(|_| is_on_incus);
+    let blocks = instances.iter().map(|it| match link_local {
+        Some(first) if first.interface == it.interface => it.render(&format!(
+            "{priority}\n  mcast_src_ip 169.254.{}.{low}",
+            high % 128
+        )),
+        _ => it.render(&priority),
+    });
+    link_local
+        .map(link_local_route)
         .into_iter()
-        .chain(instances.iter().map(|it| it.render(&settings)))
+        .chain(blocks)
         .join("")
 }
 
