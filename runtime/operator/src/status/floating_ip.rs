@@ -8,8 +8,8 @@ use kit_model::{Address, FloatingIp, FloatingIpFacts, Kitc, Spec};
 use serde::Serialize;
 
 use super::conditions::{MAX_NAMES, list};
-use super::members::MemberState::{Ready, Removing, Replacing, Unknown};
-use crate::{ConditionReport, Report};
+use super::members::MemberState::{NotReady, Ready, Removing, Replacing, Unknown};
+use crate::{ConditionReport, MemberReport, Report};
 
 /// Code of a floating IP that does not work.
 pub const FLOATING_IP: &str = "KIT7104";
@@ -52,11 +52,14 @@ impl Report {
 
     fn check_floating_ip(&mut self, name: &str, FloatingIp { ip, vrrp_id }: FloatingIp) {
         let ip = IpAddr::V4(ip);
-        let has_unknown = self
-            .members
-            .iter()
-            .any(|member| member.group == name && member.state == Unknown);
-        let (mut nodes, mut expected) = (Vec::new(), 0);
+        // A node that the Swarm does not report as ready may have the address nevertheless.
+        let may_hold = |member: &&MemberReport| {
+            let mut reports = member.facts.iter().flat_map(|facts| facts.floating_ips());
+            member.state == Unknown
+                || (member.state == NotReady && reports.any(|it| it.ip == ip && it.holds))
+        };
+        let group = self.members.iter().filter(|member| member.group == name);
+        let (mut nodes, mut expected) = (Vec::new(), group.filter(may_hold).count());
         let members = self
             .members
             .iter_mut()
@@ -96,7 +99,7 @@ impl Report {
                  Kit's advertisements as errors: give {name} another `vrrp_id`"
             ));
         }
-        let is_known = !has_unknown && nodes.len() >= expected;
+        let is_known = nodes.len() >= expected;
         nodes.retain(|(_, facts)| facts.holds);
         nodes.sort_by_key(|(_, facts)| facts.age);
         let holders = Vec::from_iter(nodes.into_iter().map(|(address, _)| address));
@@ -186,5 +189,59 @@ mod tests {
             problem(&[(false, 130), (false, 900)]),
             "no node has the floating IP 10.0.0.9"
         );
+    }
+
+    #[test]
+    fn holder_that_a_new_leader_has_not_heard_is_no_problem() {
+        let ip = std::net::Ipv4Addr::new(10, 0, 0, 9);
+        let member = |state, holds| {
+            let facts = FloatingIpFacts {
+                ip: ip.into(),
+                holds,
+                age: SETTLED_AFTER,
+                fault: None,
+                neighbor: None,
+                has_password: true,
+            };
+            let node = serde_json::json!({
+                "id": "n", "role": "worker", "availability": "active", "state": "ready",
+                "running_tasks": 0, "labels": {}, "version": 1,
+            });
+            MemberReport {
+                address: "web.a".into(),
+                group: "web".to_owned(),
+                role: kit_model::Role::Worker,
+                state,
+                outdated: false,
+                ip: None,
+                machines: Vec::new(),
+                volume: None,
+                data_volume: None,
+                nodes: vec![crate::NodeReport::new(
+                    &serde_json::from_value(node).unwrap(),
+                )],
+                facts: Some(kit_model::MachineFacts {
+                    floating_ip: Some(facts),
+                    ..Default::default()
+                }),
+                drift: None,
+                operation: None,
+                conditions: Vec::new(),
+                failures: 0,
+            }
+        };
+        for (state, holds, problems) in [
+            (Unknown, true, 0),
+            (NotReady, true, 0),
+            (NotReady, false, 1),
+        ] {
+            let members = vec![member(Ready, false), member(state, holds)];
+            let mut report = Report {
+                members,
+                ..Report::default()
+            };
+            report.check_floating_ip("web", FloatingIp { ip, vrrp_id: 9 });
+            assert_eq!(report.conditions.len(), problems, "{state:?}");
+        }
     }
 }
