@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use itertools::Itertools as _;
 use kit_graph::Moves;
-use kit_model::short_duration;
 use kit_operator::TargetProgress;
 
 /// Lines that fit a terminal of the usual height.
@@ -26,10 +25,7 @@ struct Row {
 impl Row {
     /// Returns `draining: waits for shop_app (20s)`. None if it is up to date.
     fn state(&self, now: Instant) -> Option<String> {
-        let (what, elapsed) = (
-            self.target.waits_for.as_ref()?,
-            short_duration(now - self.since),
-        );
+        let (what, elapsed) = (self.target.waits_for.as_ref()?, stopwatch(now - self.since));
         Some(
             match self
                 .target
@@ -88,7 +84,7 @@ impl Board {
         }
         former.retain(|address, _| is_small || address.slot().is_none());
         let lines = former.iter().filter_map(|(address, row)| {
-            let (step, took) = (row.target.step?, short_duration(now - row.since));
+            let (step, took) = (row.target.step?, stopwatch(now - row.since));
             Some(format!("{address}: {step} took {took}"))
         });
         lines.collect()
@@ -112,7 +108,7 @@ impl Board {
             done.count(),
             machines.count()
         );
-        let (message, elapsed) = (&self.message, short_duration(now - self.message_since));
+        let (message, elapsed) = (&self.message, stopwatch(now - self.message_since));
         if self.rows.is_empty() {
             format!("waiting: {message} ({elapsed})")
         } else if message.is_empty() {
@@ -161,7 +157,15 @@ impl Board {
     }
 }
 
-/// Returns the words of `text` without the results of [`short_duration`].
+/// Returns `20s` or `2m 5s`.
+fn stopwatch(elapsed: Duration) -> String {
+    match elapsed.as_secs() {
+        seconds @ ..60 => format!("{seconds}s"),
+        seconds => format!("{}m {}s", seconds / 60, seconds % 60),
+    }
+}
+
+/// Returns the words of `text`, except those such as `20s`.
 fn without_times(text: &str) -> String {
     let is_time = |word: &str| {
         word.strip_suffix(['s', 'm', 'h'])

@@ -51,8 +51,16 @@ pub(super) fn explain_waits(drifts: &mut [Drift], view: &ClusterView) {
                 Some(names) => format!("waits for {names}, {} at most", short_duration(*left)),
                 None => "waits for its tasks to stop".to_owned(),
             },
+            // The leader's last plan may be older than this observation.
+            Some(Condition::Joining { .. }) if drift.kind == DriftKind::Stabilizing => continue,
+            Some(Condition::WouldLoseQuorum { .. }) => {
+                "waits until the other managers are ready".to_owned()
+            }
             // Without the advice, which may be the command that is running.
             Some(reason) => reason.finding_in(view.wording).problem,
+            None if drift.kind == DriftKind::Outdated && view.operation_of(address).is_some() => {
+                "in progress".to_owned()
+            }
             None => continue,
         };
     }
