@@ -64,7 +64,8 @@ pub(super) fn restart_host<'s>(
             stays("the Swarm does not report its node as down, so check its SSH server").into(),
         );
     }
-    if !has_power {
+    // One slow login needs no person, and a leader that is cut off reaches no host.
+    if !has_power && (member.observed.has_only_down_nodes() || grace_left.is_zero()) {
         return Err(
             stays("Kit cannot create a host: restart it, or replace it in the file").into(),
         );
