@@ -69,6 +69,14 @@ pub(crate) fn update_managers<'s>(plan: &mut PlanBuilder<'s>, group: &'s GroupSp
             false
         }
     });
+    // The update may cure a node that fails requests, and the others need it as their standby.
+    outdated.sort_by_key(|member| {
+        !member
+            .observed
+            .nodes
+            .iter()
+            .any(|node| plan.facts.fails_requests(node))
+    });
     // An order does not wait behind an update that the gate holds up.
     outdated.sort_by_key(|member| !plan.is_ordered(member));
     let next = outdated
