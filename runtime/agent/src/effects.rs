@@ -36,7 +36,7 @@ const CONFIRMED_AFTER: Duration = Duration::from_secs(15);
 /// Time in which a new process finds a failure again.
 const SETTLED_AFTER: Duration = Duration::from_mins(3);
 
-/// What the probes have found so far.
+/// The findings of the probes so far.
 #[derive(Default, Clone, PartialEq)]
 pub(crate) struct Findings {
     failures: BTreeMap<Probe, String>,

@@ -53,7 +53,7 @@ pub struct MachineFacts {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<NetworkFacts>,
     pub mesh: MeshFacts,
-    /// Whether it works. None from earlier versions.
+    /// Results of the probes of its work. None from earlier versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub probes: Option<crate::ProbeFacts>,
     /// A manager keeps this only in its memory. None from earlier versions.

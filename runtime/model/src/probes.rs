@@ -122,7 +122,7 @@ impl Endpoint {
 /// node does not answer at all, has none.
 pub type WitnessResults = BTreeMap<NodeId, Vec<(Endpoint, Result<(), String>)>>;
 
-/// What a node offers, and what it has found as a witness.
+/// The offers of a node, and its results as a witness.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WitnessReport {
     pub offers: BTreeSet<Endpoint>,
@@ -164,7 +164,7 @@ pub type WitnessTargets = BTreeMap<NodeId, (IpAddr, BTreeSet<Endpoint>)>;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WitnessOrder {
     pub targets: WitnessTargets,
-    /// What the witnesses of the sender agree on. Networks that work are left out.
+    /// Agreements about the endpoints of the sender. Networks that work are left out.
     pub agreements: Vec<Agreement>,
 }
 

@@ -30,7 +30,7 @@ const REMEMBERED_FOR: Duration = Duration::from_hours(24);
 /// Number of connections that must pass this node's own mesh. IPVS gives each to the next task.
 const MESH_CONTROLS: usize = 3;
 
-/// What this node connects to, and its namespace in each overlay network.
+/// The targets of this node, and its namespace in each overlay network.
 #[derive(Default, Clone, PartialEq)]
 pub(super) struct Round {
     pub(super) targets: WitnessTargets,

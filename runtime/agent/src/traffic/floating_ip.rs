@@ -271,9 +271,9 @@ impl Keepalived {
             return;
         };
         let instances = config::parse(&text);
-        let held = Vec::from_iter(instances.iter().filter(|it| holds(it.address.ip)));
+        let own_instances = Vec::from_iter(instances.iter().filter(|it| holds(it.address.ip)));
         let mut are_waiting = false;
-        for instance in &held {
+        for instance in &own_instances {
             are_waiting |= hold_connections("-I", instance).await;
         }
         if are_waiting {
@@ -282,13 +282,13 @@ impl Keepalived {
         stop().await;
         for Instance {
             address, interface, ..
-        } in &held
+        } in &own_instances
         {
             // A keepalived that was killed leaves the address behind.
             let ip = format!("{}/32", address.ip);
             let _ = run_command(&["ip", "address", "del", &ip, "dev", interface]).await;
         }
-        if !held.is_empty() {
+        if !own_instances.is_empty() {
             sleep(TAKE_OVER).await;
         }
         for instance in &instances {

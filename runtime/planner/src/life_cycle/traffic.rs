@@ -225,7 +225,7 @@ fn has_better_peer(plan: &PlanBuilder<'_>, node: &Node) -> bool {
 }
 
 /// True if a node fails requests, and at least half of its group serves them. Fewer nodes might not
-/// bear the load, and a fault of most nodes is rarely theirs.
+/// handle the load, and most nodes fail together only for a common cause.
 fn leaves_load_balancer(facts: &Facts<'_>, node: &Node) -> bool {
     let Some(own) = node.address.as_ref().filter(|_| facts.fails_requests(node)) else {
         return false;
