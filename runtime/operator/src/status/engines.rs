@@ -33,6 +33,19 @@ impl ClusterView {
             .collect()
     }
 
+    /// Returns the command with which Kit starts Docker anew. No leader can do that for the only
+    /// manager.
+    fn restart_command(&self, member: &Address) -> Kitc {
+        if self
+            .committed()
+            .is_some_and(|it| it.is_only_manager(member))
+        {
+            let script = "systemctl stop docker.socket docker && systemctl restart kit-boot";
+            return Kitc::ssh(member, ["sudo", "sh", "-c", script]);
+        }
+        Kitc::Replace(member.into())
+    }
+
     /// Returns the version of a member and the declared one, if they differ and no update is due.
     fn other_version(&self, member: &MemberReport) -> Option<(EngineVersion, &str)> {
         let group = self.committed()?.group_of(&member.address)?;
@@ -75,7 +88,7 @@ impl Report {
     pub(super) fn check_engines(&mut self, view: &ClusterView) {
         self.warnings.extend(defect_warnings(&view.engines()));
         self.warnings.extend(self.version_warning(view));
-        self.warnings.extend(self.store_warning());
+        self.warnings.extend(self.store_warning(view));
         for member in &mut self.members {
             if member.is_manager() && member.facts.iter().any(|it| it.lacks_raft_state) {
                 let message =
@@ -98,18 +111,18 @@ impl Report {
              `{}` shows a failed installation, and `{}` tries again",
             self.names_of(|member| view.other_version(member).is_some())?,
             Kitc::Logs(first.into()),
-            Kitc::Replace(first.into())
+            view.restart_command(first)
         ))
     }
 
-    fn store_warning(&self) -> Option<String> {
+    fn store_warning(&self, view: &ClusterView) -> Option<String> {
         let hides = |member: &&MemberReport| member.facts.iter().any(|it| it.hides_images);
         let first = &self.members.iter().find(hides)?.address;
         Some(format!(
             "{}: Docker no longer uses containerd's image store, so earlier images and containers \
              are hidden. `{}` starts it with that store",
             self.names_of(hides)?,
-            Kitc::Replace(first.into())
+            view.restart_command(first)
         ))
     }
 }
