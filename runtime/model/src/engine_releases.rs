@@ -50,13 +50,13 @@ pub struct EngineDefect {
     /// Each range ends with the release that has the correction.
     releases: &'static [Range<EngineVersion>],
     pub kind: DefectKind,
-    /// What fails, as a sentence without its full stop.
+    /// The failure, as a sentence without its full stop.
     pub effect: &'static str,
     /// Issue, commit or release notes with the evidence.
     pub source: &'static str,
 }
 
-/// What follows from a defect.
+/// Reaction of Kit to a defect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DefectKind {
     /// Plan and status warn about each such node.

@@ -80,14 +80,14 @@ impl SshProvider {
                 plan.warnings.push(format!("{} keeps Docker {running} until its next update or repair, which installs {declared}", host.target.address));
             }
         }
-        let asked = spec.members.values().map(|member| async move {
+        let offers = spec.members.values().map(|member| async move {
             let ip = member
                 .ip
                 .filter(|ip| hosts.will_set_up(*ip, &member.content))?;
             Some((&member.address, ip, self.offer(spec, member, ip).await?))
         });
         let mut unknown = Vec::new();
-        for (address, ip, offer) in join_all(asked).await.into_iter().flatten() {
+        for (address, ip, offer) in join_all(offers).await.into_iter().flatten() {
             match offer {
                 Offer::Version(version) => {
                     plan.engines.extend(version.map(|it| (address.clone(), it)))
