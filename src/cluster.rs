@@ -598,7 +598,8 @@ impl ClusterArgs {
             file: (file.map(Path::to_path_buf))
                 .or_else(|| self.remembered_file(cluster))
                 .map(|file| files::quoted_path(&file)),
-            options: via.chain(directory).collect(),
+            via: via.collect(),
+            state_dir: directory.collect(),
             cluster: needs_name.then(|| shell_word(cluster)),
         }
     }

@@ -13,8 +13,10 @@ pub(crate) struct Suggestions {
     pub(crate) file: Option<String>,
     /// True if that is an environment file, which each command then gets.
     pub(crate) is_environment: bool,
-    /// `--via` and `--state-dir`, each with a space before it.
-    pub(crate) options: String,
+    /// `--via` with a space before it, or empty.
+    pub(crate) via: String,
+    /// The same for `--state-dir`.
+    pub(crate) state_dir: String,
     /// Name of the cluster, if a command without a file needs it.
     pub(crate) cluster: Option<String>,
 }
@@ -35,7 +37,9 @@ impl Suggestions {
         {
             return command.to_owned();
         }
-        if takes_options && self.is_environment && !words.contains(&"FILE") {
+        let names_file =
+            matches!(words[1..], ["apply" | "plan", file, ..] if !file.starts_with('-'));
+        if takes_options && self.is_environment && !words.contains(&"FILE") && !names_file {
             words.insert(2, "FILE");
         }
         let name = self.cluster.as_ref().filter(|_| !words.contains(&"FILE"));
@@ -50,7 +54,11 @@ impl Suggestions {
             .map(|word| if *word == "FILE" { file } else { word });
         let mut command = own.join(" ");
         if takes_options {
-            command += &self.options;
+            // The restore of an archive creates the Swarm, so it goes through no manager.
+            if !words.contains(&"--identity") {
+                command += &self.via;
+            }
+            command += &self.state_dir;
             command.extend(name.map(|name| format!(" --cluster {name}")));
         }
         command.extend(words[end..].iter().flat_map(|word| [" ", word]));

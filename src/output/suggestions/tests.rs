@@ -23,7 +23,8 @@ fn commands_get_the_environment_or_the_name() {
     let mut suggestions = Suggestions {
         file: Some("envs/prod.kit".to_owned()),
         is_environment: true,
-        options: " --state-dir s".to_owned(),
+        via: String::new(),
+        state_dir: " --state-dir s".to_owned(),
         cluster: Some("prod".to_owned()),
     };
     assert_eq!(
@@ -44,7 +45,8 @@ fn each_suggested_command_parses() {
         ..Suggestions::default()
     };
     let remote = Suggestions {
-        options: " --via ssh://admin@10.0.0.1 --state-dir s".to_owned(),
+        via: " --via ssh://admin@10.0.0.1".to_owned(),
+        state_dir: " --state-dir s".to_owned(),
         cluster: Some("prod".to_owned()),
         ..plain.clone()
     };
