@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use kit_graph::Graph;
+use kit_model::Kitc;
 use kit_operator::DryRun;
 
 use crate::cluster::committed::CompiledForCluster;
@@ -76,8 +77,12 @@ impl PlanId {
                 self.describe_start(),
                 actual.describe_start()
             );
-            return Err(Failure::new(kit_system::codes::BASE_MOVED, why)
-                .with_help("nothing was changed; run `kitc plan` again, and review the new plan"));
+            return Err(
+                Failure::new(kit_system::codes::BASE_MOVED, why).with_help(format!(
+                    "nothing was changed; run `{}` again, and review the new plan",
+                    Kitc::Plan
+                )),
+            );
         }
         if !is_target(&actual.target) {
             let why = format!(

@@ -114,7 +114,7 @@ fn write_next_step(plan: &DryRun, id: &PlanId, console: &mut Console) -> std::io
         let apply = console.suggestions.complete(&Kitc::Apply.to_string());
         writeln!(
             console.out(),
-            "To make these changes, run `{apply}` with the same options{consent}."
+            "To make these changes, run `{apply}` with your other options{consent}."
         )?;
     }
     // Also without changes: a pipeline always passes the value on.

@@ -99,8 +99,9 @@ fn spelled_commands<'a>(code: &'a str, verbs: &[&str]) -> Vec<&'a str> {
     let mut is_help = false;
     let product = code.split("#[cfg(test)]\nmod tests {").next().unwrap();
     let messages = product.lines().map(str::trim).filter(|line| {
-        let is_skipped = is_help || line.starts_with("#[command(");
-        is_help = is_skipped && !line.ends_with(")]");
+        let is_skipped =
+            is_help || line.starts_with("#[command(") || line.starts_with("const EXAMPLES");
+        is_help = is_skipped && !line.ends_with(")]") && !line.ends_with("\";");
         !is_skipped && !line.starts_with("//")
     });
     let starts_with_verb =
