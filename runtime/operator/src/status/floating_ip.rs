@@ -196,7 +196,7 @@ mod tests {
         let ip = std::net::Ipv4Addr::new(10, 0, 0, 9);
         let member = |state, holds| {
             let facts = FloatingIpFacts {
-                ip: ip.into(),
+                ip,
                 holds,
                 age: SETTLED_AFTER,
                 fault: None,
