@@ -1,7 +1,5 @@
 //! `kitc lsp`: the language server for editors.
 
-use kit_model::Kitc;
-
 use clap::Args;
 
 use crate::{Exit, Failure};
@@ -26,6 +24,7 @@ impl Lsp {
     #[cfg(feature = "full")]
     pub(crate) fn run(self) -> Result<Exit, Failure> {
         use kit_lsp::{Ended, Pages};
+        use kit_model::Kitc;
 
         match kit_lsp::stdio(Pages::new(cache())) {
             Ended::Properly => Ok(Exit::Success),
