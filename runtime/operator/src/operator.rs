@@ -62,9 +62,9 @@ pub struct TargetProgress {
     pub address: Address,
     /// False for a resource, such as a network.
     pub is_machine: bool,
-    /// What Kit does with it now, such as `draining`. None without an open operation.
+    /// Its present step, such as `draining`. None without an open operation.
     pub step: Option<&'static str>,
-    /// What it waits for. None if it is up to date.
+    /// Reason for its wait. None if it is up to date.
     pub waits_for: Option<String>,
     /// True if it only waits for its turn.
     pub is_queued: bool,

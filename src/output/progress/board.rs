@@ -42,7 +42,7 @@ impl Row {
 /// The last state that a command has reported.
 pub(super) struct Board {
     rows: Vec<Row>,
-    /// What else the command waits for, or empty.
+    /// Further reason for the wait, or empty.
     message: String,
     message_since: Instant,
     /// The last line of a log, without its times.

@@ -30,7 +30,7 @@ pub(crate) struct Departure<'a> {
     pub(crate) ends: bool,
 }
 
-/// What the image of a service means for a [`Departure`].
+/// Effect of the image of a service on a [`Departure`].
 pub(crate) struct ImageOutlook<'a> {
     pub(crate) service: &'a SwarmService,
     /// Nodes that must ask the registry.
