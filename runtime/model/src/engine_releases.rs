@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EngineVersion(pub u16, pub u16, pub u16);
 
-/// Number that stands for the newest release of a series.
+/// Number that means the newest release of a series.
 const NEWEST: u16 = u16::MAX;
 
 /// First series without a bad release in [`ENGINE_DEFECTS`].

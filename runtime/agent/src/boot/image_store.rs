@@ -31,7 +31,7 @@ impl ImageStore<'_> {
     }
 
     /// Records the store of the running Docker. Returns true if that hides the recorded one, and
-    /// nobody has asked for the change.
+    /// no operator has asked for the change.
     pub(crate) async fn observe(&self, has_containerd_store: bool) -> bool {
         // After an error, the next report of the facts tries again.
         match (self.record().exists(), has_containerd_store) {

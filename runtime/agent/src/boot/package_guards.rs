@@ -1,4 +1,4 @@
-//! Settings that keep upgrades and removals of packages from harming Docker and Kit, whoever runs
+//! Settings that keep upgrades and removals of packages from harming Docker and Kit, no matter who runs
 //! the package manager.
 
 use std::path::Path;

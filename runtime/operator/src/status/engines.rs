@@ -33,7 +33,7 @@ impl ClusterView {
             .collect()
     }
 
-    /// Returns the command with which Kit starts Docker anew. No leader can do that for the only
+    /// Returns the command with which Kit starts Docker again. No leader can do that for the only
     /// manager.
     fn restart_command(&self, member: &Address) -> Kitc {
         if self
