@@ -121,7 +121,8 @@ impl<'s> PlanBuilder<'s> {
     /// Opens the operation in which new settings stop tasks of a node.
     pub(crate) fn begin_eviction(&mut self, permit: Permit<'_, 's>) -> StepResult {
         let address = &self.redeem(permit, Harm::Evict)?.member.address;
-        self.start(
+        // A slot leaves the batch that has created it.
+        self.decisions.next_state.start(
             address,
             OperationKind::Repair,
             self.facts.revision_of(address),

@@ -4,7 +4,9 @@ use kit_model::{Availability, Node, Phase, SwarmService};
 
 use crate::facts::Facts;
 use crate::facts::member::MemberContext;
-use crate::observation::node_settings::{NO_TASKS, has_labels, wanted_availability, wanted_labels};
+use crate::observation::node_settings::{
+    NO_TASKS, OWN_LABELS, has_labels, wanted_availability, wanted_labels,
+};
 use crate::scheduling::placement::may_stay;
 use crate::step::StepResult;
 
@@ -73,10 +75,17 @@ impl<'s> Facts<'s> {
                 .state
                 .intent(address)
                 .is_some_and(|intent| node.generation == Some(intent.generation));
-        let evicts = !has_labels(member.group.labels_of(address), node)
-            || self.will_drain(member, node)
-            || (member.is_manager() && !node.may_vote());
-        evicts && !is_new && node.availability != Availability::Drain
+        let relabels = !has_labels(member.group.labels_of(address), node);
+        let evicts = match is_new {
+            // Tasks may depend on the labels that it has got from an earlier revision.
+            true => relabels && node.labels.contains_key(OWN_LABELS),
+            false => {
+                relabels
+                    || self.will_drain(member, node)
+                    || (member.is_manager() && !node.may_vote())
+            }
+        };
+        evicts && node.availability != Availability::Drain
     }
 
     /// True if `service` cannot run on `node` once that has its settings.

@@ -36,7 +36,7 @@ pub(super) fn change_node<'s>(
     let permit = match facts.stops_tasks(member, node).map(|it| it || is_ordered) {
         // The open operation ends first.
         Ok(true) if plan.next_state.operations.contains_key(address) => return Ok(Progress::Done),
-        Ok(true) if plan.operation(address).is_none() => {
+        Ok(true) if plan.next_state.wave_of(address).is_none() => {
             let eviction = Disruption::new(Harm::Evict, Cause::Update, member);
             plan.gate().admit(eviction.of_node(node))
         }

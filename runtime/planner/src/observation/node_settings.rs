@@ -7,7 +7,7 @@ use kit_model::{Address, Availability, GroupSpec, MEMBER_LABEL, Node, NodeLabel}
 
 /// Node label with the names of the labels that come from the file. Kit removes only those; others
 /// belong to operators.
-const OWN_LABELS: &str = "kit.labels";
+pub(crate) const OWN_LABELS: &str = "kit.labels";
 
 /// Label of nodes that the file drains or pauses. On nodes with it, Kit controls the availability; on
 /// others, operators do.
