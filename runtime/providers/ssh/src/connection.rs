@@ -12,7 +12,7 @@ use kit_model::{CallError, ClusterUid};
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::own_program::KITC;
 use kit_system::process::{MAX_FILE_BYTES, MAX_STDERR_BYTES, all_of, last_error_line};
-use kit_system::ssh::{AS_ROOT, InvalidLogin, SshLogin, limited_login};
+use kit_system::ssh::{AS_ROOT, InvalidLogin, SharedLogin, SshLogin, limited_login};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -161,7 +161,7 @@ impl Route {
 
     /// Returns the command that starts `kitc host`. Unless it `enrolls`, a host without a record
     /// says so: it may have no `kitc`.
-    fn command(&self, enrolls: bool) -> Command {
+    fn command(&self, enrolls: bool, shared: Option<&SharedLogin>) -> Command {
         let connect = format!("-oConnectTimeout={CONNECT_S}");
         match self {
             Self::Local => {
@@ -180,7 +180,8 @@ impl Route {
                     "test -e {} && exec {KITC} host; echo {PREFIX}{NOT_ENROLLED}",
                     needs.display()
                 );
-                let mut command = login.batch_command(&[]);
+                let options = shared.map(SharedLogin::master_options);
+                let mut command = login.batch_command(&options.unwrap_or_default());
                 command.arg(format!("{AS_ROOT} sh -c '{line}'"));
                 command
             }
@@ -194,6 +195,7 @@ pub(super) struct Session {
     input: ChildStdin,
     output: BufReader<ChildStdout>,
     errors: JoinHandle<io::Result<Vec<u8>>>,
+    shared: Option<Arc<SharedLogin>>,
 }
 
 impl Session {
@@ -202,15 +204,29 @@ impl Session {
         route: &Route,
         enrolls: bool,
     ) -> Result<Option<Self>, ConnectionError> {
+        Self::open_shared(route, enrolls, None).await
+    }
+
+    async fn open_shared(
+        route: &Route,
+        enrolls: bool,
+        shared: Option<Arc<SharedLogin>>,
+    ) -> Result<Option<Self>, ConnectionError> {
         match route {
-            Route::Operator(_) => limited_login(|| Self::log_in(route, enrolls)).await,
+            Route::Operator(_) => {
+                limited_login(|| Self::log_in(route, enrolls, shared.clone())).await
+            }
             // A manager uses no jump host, and hosts that are off must not delay its repairs.
-            Route::Local | Route::Manager(..) => Self::log_in(route, enrolls).await,
+            Route::Local | Route::Manager(..) => Self::log_in(route, enrolls, None).await,
         }
     }
 
-    async fn log_in(route: &Route, enrolls: bool) -> Result<Option<Self>, ConnectionError> {
-        let mut command = tokio::process::Command::from(route.command(enrolls));
+    async fn log_in(
+        route: &Route,
+        enrolls: bool,
+        shared: Option<Arc<SharedLogin>>,
+    ) -> Result<Option<Self>, ConnectionError> {
+        let mut command = tokio::process::Command::from(route.command(enrolls, shared.as_deref()));
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -231,6 +247,7 @@ impl Session {
             input,
             output: BufReader::new(output),
             errors,
+            shared,
         };
         let first = timeout(LOGIN_TIMEOUT, session.line(MAX_REPORT_BYTES));
         let first = kit_system::slow::noticed("the login to a host", LOGIN_TIMEOUT, first).await;
@@ -301,6 +318,8 @@ impl Session {
 /// fill the host's log.
 pub(super) struct Connection {
     pub(super) route: Route,
+    /// True if a tunnel to Docker may use its login.
+    shares_login: bool,
     session: tokio::sync::Mutex<Option<Session>>,
     /// The last error with its time, unless a later request succeeded.
     failure: Mutex<Option<(Instant, Arc<ConnectionError>)>>,
@@ -308,13 +327,19 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(route: Route) -> Arc<Self> {
+    pub(super) fn new(route: Route, is_to_manager: bool) -> Arc<Self> {
         Arc::new(Self {
+            shares_login: is_to_manager && matches!(route, Route::Operator(_)),
             route,
             session: None.into(),
             failure: None.into(),
             background: ().into(),
         })
+    }
+
+    /// Returns the open login of an operator to a manager.
+    pub(super) async fn shared_login(&self) -> Option<Arc<SharedLogin>> {
+        self.session.lock().await.as_ref()?.shared.clone()
     }
 
     /// Returns the host's report. None if it is not enrolled.
@@ -389,7 +414,12 @@ impl Connection {
         loop {
             let is_new = open_session.is_none();
             let session = if is_new {
-                Session::open(&self.route, false).await?
+                // Without its directory, the tunnel logs in again.
+                let shared = self
+                    .shares_login
+                    .then(SharedLogin::new)
+                    .and_then(Result::ok);
+                Session::open_shared(&self.route, false, shared.map(Arc::new)).await?
             } else {
                 open_session.take()
             };
@@ -428,7 +458,7 @@ mod tests {
     fn manager_trusts_only_the_host_keys_of_the_list() {
         let command = route_to(&three_hosts().hosts[&ip(2)])
             .unwrap()
-            .command(false);
+            .command(false, None);
         let settings = settings_of(
             &command,
             "HostName elsewhere.invalid\nKnownHostsCommand /bin/true\n",

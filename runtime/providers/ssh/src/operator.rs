@@ -19,6 +19,7 @@ use kit_system::{OperatorError, atomic_file, codes};
 use parking_lot::Mutex;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
+use tokio::task::spawn_blocking;
 
 use crate::connection::{Connection, Route};
 use crate::error::HostError;
@@ -59,7 +60,7 @@ fn hosts(spec: &Spec) -> Result<Map<String, Value>, OperatorError> {
 ///
 /// None if the login fails, or the machine is not the host of a manager.
 pub async fn find_cluster(via: &SshLogin) -> Option<(String, OperatorProvider)> {
-    let connection = Connection::new(Route::Operator(via.clone()));
+    let connection = Connection::new(Route::Operator(via.clone()), true);
     let own = Arc::clone(&connection)
         .report()
         .await
@@ -153,7 +154,7 @@ const NOT_A_MANAGER: &str = "it is not a manager";
 struct SshMachines {
     provider: Arc<SshProvider>,
     /// Tunnels to the Docker Engines of managers. Each is opened on first use.
-    tunnels: Mutex<BTreeMap<IpAddr, SshTunnel>>,
+    tunnels: Mutex<BTreeMap<IpAddr, Arc<SshTunnel>>>,
 }
 
 impl SshMachines {
@@ -250,11 +251,18 @@ impl MachineAccess for SshMachines {
         if !self.is_manager(ip) {
             return Err(NOT_A_MANAGER.into());
         }
-        if let Some(tunnel) = self.tunnels.lock().get(&ip) {
-            return Ok(tunnel.socket().to_owned());
+        let known = self.tunnels.lock().get(&ip).cloned();
+        if let Some(tunnel) = known {
+            let socket = tunnel.socket().to_owned();
+            // It ends with the session whose login it uses, as after `kitc upgrade`.
+            spawn_blocking(move || tunnel.keep_open())
+                .await
+                .map_err(AccessError::other)?;
+            return Ok(socket);
         }
         let url = self.provider.login(self.running_ip(member).await?)?.url();
-        let opened = tokio::task::spawn_blocking(move || SshTunnel::open(&url)).await;
+        let shared = self.provider.connection(ip)?.shared_login().await;
+        let opened = spawn_blocking(move || SshTunnel::open_within(&url, shared.as_deref())).await;
         let tunnel = opened
             .map_err(|error| error.to_string())?
             .map_err(|error| error.message)?;
@@ -262,7 +270,7 @@ impl MachineAccess for SshMachines {
             .tunnels
             .lock()
             .entry(ip)
-            .or_insert(tunnel)
+            .or_insert_with(|| Arc::new(tunnel))
             .socket()
             .to_owned())
     }
@@ -276,6 +284,6 @@ impl MachineAccess for SshMachines {
             .lock()
             .values()
             .next()
-            .map_or(0, SshTunnel::ahead_ms)
+            .map_or(0, |tunnel| tunnel.ahead_ms())
     }
 }

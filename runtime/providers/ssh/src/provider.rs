@@ -198,6 +198,21 @@ impl SshProvider {
             .ok_or_else(|| HostError::NotSetUp(address.clone()))
     }
 
+    /// True for a manager of the list. The file decides only for a host that the list lacks.
+    fn is_manager(&self, ip: IpAddr) -> bool {
+        let listed = self
+            .list
+            .lock()
+            .as_ref()
+            .and_then(|list| Some(list.hosts.get(&ip)?.is_manager()));
+        listed.unwrap_or_else(|| {
+            self.targets
+                .lock()
+                .get(&ip)
+                .is_some_and(|target| target.is_manager)
+        })
+    }
+
     fn route(&self, ip: IpAddr) -> Result<Route, HostError> {
         let listed = self
             .list
@@ -211,13 +226,13 @@ impl SshProvider {
     }
 
     pub(super) fn connection(&self, ip: IpAddr) -> Result<Arc<Connection>, HostError> {
-        let route = self.route(ip)?;
+        let (route, is_manager) = (self.route(ip)?, self.is_manager(ip));
         let mut connections = self.connections.lock();
         let known = connections
             .get(&ip)
             .filter(|known| known.route == route)
             .cloned();
-        let connection = known.unwrap_or_else(|| Connection::new(route));
+        let connection = known.unwrap_or_else(|| Connection::new(route, is_manager));
         connections.insert(ip, Arc::clone(&connection));
         Ok(connection)
     }
@@ -255,17 +270,10 @@ impl SshProvider {
     /// Reads the list of a manager in `reports` if it is newer. Returns true if it was.
     async fn follow_list(&self, reports: &Reports) -> Result<bool, HostError> {
         let known = self.known_list();
-        let is_manager = |ip: &IpAddr| match known.as_ref().and_then(|list| list.hosts.get(ip)) {
-            Some(host) => host.is_manager(),
-            None => self
-                .targets
-                .lock()
-                .get(ip)
-                .is_some_and(|target| target.is_manager),
-        };
+
         let newer = reports
             .iter()
-            .filter(|(ip, _)| is_manager(ip))
+            .filter(|(ip, _)| self.is_manager(**ip))
             .filter_map(|(ip, report)| {
                 let report = report.as_ref().ok()?.as_ref()?;
                 let own = &report.record.enrollment;

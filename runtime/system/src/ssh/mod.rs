@@ -9,6 +9,7 @@ mod error;
 mod login;
 mod login_limit;
 mod settings;
+mod shared_login;
 mod tunnel;
 
 pub use attempts::{first_success, working_login};
@@ -17,4 +18,5 @@ pub use error::SshError;
 pub use login::{InvalidLogin, SshLogin};
 pub use login_limit::limited_login;
 pub use settings::SshSettings;
+pub use shared_login::SharedLogin;
 pub use tunnel::{FindManagers, SshTunnel};

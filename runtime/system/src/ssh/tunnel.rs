@@ -22,6 +22,7 @@ use super::command::{ssh_program, ssh_to};
 use super::destination::{DEFAULT_SOCKET, Destination, destination};
 use super::dial_stdio::{DialStdio, is_refused};
 use super::login_limit::{RETRY_PAUSES, is_dropped};
+use super::shared_login::{SharedLogin, control_path, master_options};
 use crate::clock::{Clock as _, SystemClock};
 use crate::process::{MAX_STDERR_BYTES, last_error_line};
 use crate::{OperatorError, codes, private_directory};
@@ -72,9 +73,19 @@ struct Line {
     /// The manager that is in use now. None for the chosen one.
     current: Mutex<Option<(IpAddr, SshLogin)>>,
     process: Mutex<SshProcess>,
+    reopening: Mutex<()>,
 }
 
 impl Line {
+    /// Starts ssh again if it has ended.
+    fn keep_open(&self) {
+        let _alone = self.reopening.lock();
+        let has_ended = matches!(self.process.lock().ssh.try_wait(), Ok(Some(_)));
+        if has_ended {
+            self.reopen();
+        }
+    }
+
     /// Starts ssh again, with the first manager that answers.
     fn reopen(&self) {
         let managers = match &self.find {
@@ -94,7 +105,7 @@ impl Line {
                 to.login = login.clone();
             }
             if let Ok((process, _)) =
-                SshProcess::open(&self.program, &to, &self.socket, self.time_limit)
+                SshProcess::open(&self.program, &to, &self.socket, None, self.time_limit)
             {
                 *self.current.lock() = manager;
                 *self.process.lock() = process;
@@ -151,6 +162,25 @@ impl SshTunnel {
         Self::open_by(&ssh_program(), to, TIME_LIMIT)
     }
 
+    /// Like [`Self::open`], within a `shared` login to the same machine. After the end of that, the
+    /// tunnel has its own.
+    pub fn open_within(to: &str, shared: Option<&SharedLogin>) -> Result<Self, OperatorError> {
+        Self::open_at(
+            &ssh_program(),
+            to,
+            destination(to)?,
+            None,
+            shared,
+            TIME_LIMIT,
+        )
+    }
+
+    /// Opens the tunnel again if its ssh process has ended, without the usual delay of up to 3 s.
+    /// Blocks for the time of that login.
+    pub fn keep_open(&self) {
+        self.line.keep_open();
+    }
+
     /// Opens a tunnel to a manager that was found through the provider. If it ends, `find` names
     /// the managers to continue with.
     pub fn open_found(login: &SshLogin, find: FindManagers) -> Result<Self, OperatorError> {
@@ -163,12 +193,13 @@ impl SshTunnel {
             &login.url(),
             destination,
             Some(find),
+            None,
             TIME_LIMIT,
         )
     }
 
     fn open_by(program: &OsStr, to: &str, time_limit: Duration) -> Result<Self, OperatorError> {
-        Self::open_at(program, to, destination(to)?, None, time_limit)
+        Self::open_at(program, to, destination(to)?, None, None, time_limit)
     }
 
     fn open_at(
@@ -176,6 +207,7 @@ impl SshTunnel {
         to: &str,
         destination: Destination,
         find: Option<FindManagers>,
+        shared: Option<&SharedLogin>,
         time_limit: Duration,
     ) -> Result<Self, OperatorError> {
         let port = destination
@@ -195,7 +227,7 @@ impl SshTunnel {
         let socket = directory.path().join("docker.sock");
         let mut pauses = RETRY_PAUSES.into_iter();
         let (process, far_s) = loop {
-            let error = match SshProcess::open(program, &destination, &socket, time_limit) {
+            let error = match SshProcess::open(program, &destination, &socket, shared, time_limit) {
                 Ok(opened) => break opened,
                 Err(error) => error,
             };
@@ -214,6 +246,7 @@ impl SshTunnel {
             find,
             current: Mutex::default(),
             process: Mutex::new(process),
+            reopening: Mutex::default(),
         });
         let watched = Arc::downgrade(&line);
         thread::spawn(move || keep_open(&watched));
@@ -269,10 +302,10 @@ impl SshTunnel {
     }
 }
 
-/// Returns the ssh command that forwards `socket` to Docker, and shares its login at `control_path`.
-fn tunnel_command(program: &OsStr, to: &Destination, socket: &Path, control_path: &str) -> Command {
+/// Returns the ssh command that forwards `socket` to Docker, with these options for a shared login.
+fn tunnel_command(program: &OsStr, to: &Destination, socket: &Path, sharing: &[&str]) -> Command {
     let (mut command, engine) = (ssh_to(program, &to.login), &to.socket);
-    command.args(["-M", "-S", control_path, "-o", "ControlPersist=no"]);
+    command.args(sharing);
     command.args(["-o", "ExitOnForwardFailure=yes"]);
     command.args(["-L", &format!("{}:{engine}", socket.display())]);
     let mut line = format!("echo {OPEN:?} && date +%s && exec cat");
@@ -293,14 +326,18 @@ impl SshProcess {
         program: &OsStr,
         to: &Destination,
         socket: &Path,
+        shared: Option<&SharedLogin>,
         time_limit: Duration,
     ) -> Result<(Self, i64), OpenError> {
         let control = socket.with_file_name("ssh");
         // An earlier ssh process may have left them.
         let _ = std::fs::remove_file(socket);
         let _ = std::fs::remove_file(&control);
-        let control_path = control.display().to_string().replace('%', "%%");
-        let mut command = tunnel_command(program, to, socket, &control_path);
+        let control_path = shared.map_or_else(|| control_path(&control), SharedLogin::control_path);
+        let mut command = match shared {
+            Some(_) => tunnel_command(program, to, socket, &["-S", &control_path]),
+            None => tunnel_command(program, to, socket, &master_options(&control_path)),
+        };
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -380,10 +417,7 @@ fn keep_open(line: &Weak<Line>) {
         let Some(line) = line.upgrade() else {
             return;
         };
-        let has_ended = matches!(line.process.lock().ssh.try_wait(), Ok(Some(_)));
-        if has_ended {
-            line.reopen();
-        }
+        line.keep_open();
     }
 }
 
