@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use kit_graph::{Cluster, ClusterKey, Graph, SecretText, Secrets};
 use kit_model::{Kitc, RevisionId};
-use kit_operator::{Clusters, Operator, SimulatedCloud, is_simulated, key_of};
+use kit_operator::{Clusters, OpenCluster, Operator, SimulatedCloud, is_simulated, key_of};
 use kit_provider::Revision;
 use kit_system::OperatorError;
 use kit_system::codes::NO_CLUSTER;
@@ -75,6 +75,10 @@ pub(crate) struct ClusterArgs {
     /// Connection to a manager, opened on first use.
     #[arg(skip)]
     manager: ThroughManager,
+
+    /// Connection to hosts, opened on first use.
+    #[arg(skip)]
+    open: OpenCluster,
 
     /// True if the command does not search for a manager.
     #[arg(skip)]
@@ -357,6 +361,7 @@ impl ClusterArgs {
         Clusters {
             directory: self.state_directory(),
             providers: &PROVIDERS,
+            open: &self.open,
         }
     }
 

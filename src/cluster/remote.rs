@@ -39,6 +39,7 @@ impl ThroughManager {
         let clusters = Clusters {
             directory,
             providers: &PROVIDERS,
+            open: &Default::default(),
         };
         let found = kit_ssh::find_cluster(&SshLogin::parse(via)?).await;
         let operator = found.map(|(name, provider)| clusters.of_provider(&name, provider));

@@ -1215,6 +1215,7 @@ fn destroy_lists_unused_volumes_and_needs_full_list() {
     let cloud = Clusters {
         directory,
         providers,
+        open: &Default::default(),
     }
     .find_simulated(None)
     .expect("the cloud");

@@ -265,6 +265,7 @@ fn cluster_lifecycle_on_a_real_engine() {
             kit_operator::Clusters {
                 directory,
                 providers,
+                open: &Default::default(),
             }
             .create(&graph)
             .expect("a connection")

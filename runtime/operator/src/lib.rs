@@ -8,7 +8,8 @@
 //! use kit_provider::Registry;
 //!
 //! let directory = tempfile::tempdir()?;
-//! let clusters = Clusters { directory: directory.path(), providers: &Registry { providers: &[], left_out: &[] } };
+//! let providers = &Registry { providers: &[], left_out: &[] };
+//! let clusters = Clusters { directory: directory.path(), providers, open: &Default::default() };
 //! // With a cluster, `report(None)` of its operator returns what `kitc status` shows.
 //! let error = clusters.find(Some("shop")).err().unwrap();
 //! assert!(error.message.starts_with("no cluster shop in"));
@@ -33,7 +34,7 @@ mod status;
 pub use backup::encryption::open_backup;
 pub use backup::restore::RestoreStage;
 pub use backup::{BACKUP_FAILURE, EncryptedBackup, TRANSFER_TIMEOUT, backup_file_name};
-pub use connection::clusters::Clusters;
+pub use connection::clusters::{Clusters, OpenCluster};
 
 pub use connection::Route;
 pub use connection::simulated::{MAX_PACE, SimulatedCloud, cluster_title, is_simulated};

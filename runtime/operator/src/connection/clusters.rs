@@ -20,13 +20,20 @@ use crate::{Operator, Result, SimulatedCloud, is_simulated};
 const MAX_SETTINGS_BYTES: usize = 16 << 20;
 
 /// The directory with the clusters of this computer.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub struct Clusters<'a> {
     /// It need not exist.
     pub directory: &'a Path,
     /// Clusters of other providers are ignored.
     pub providers: &'static Registry,
+    /// The connection that an earlier step of this command has opened.
+    pub open: &'a OpenCluster,
 }
+
+/// The last connection of a command to a cluster on hosts, with their settings. A command finds its
+/// cluster to compile, to plan and to commit, and each new connection would log in again.
+#[derive(Default)]
+pub struct OpenCluster(Mutex<Option<(Value, Operator)>>);
 
 impl Clusters<'_> {
     /// Returns the directory of a cluster.
@@ -98,8 +105,13 @@ impl Clusters<'_> {
         if is_simulated(&graph.cluster.provider.kind) {
             return self.of_cluster(&graph.cluster);
         }
-        let provider = operator_provider(self.providers, graph)?;
-        Ok(Some(self.of_provider(&graph.cluster.name, provider)))
+        let definition = self.providers.definition(&graph.cluster.provider.kind)?;
+        self.connect(
+            definition,
+            &graph.cluster.name,
+            &settings_of(definition, graph)?,
+        )
+        .map(Some)
     }
 
     /// Like [`Self::of_graph`], without the groups. None also for hosts, unless this computer has
@@ -270,8 +282,18 @@ impl Clusters<'_> {
         cluster: &str,
         settings: &Value,
     ) -> Result<Operator> {
-        let opened = (definition.for_operator)(cluster, settings)?;
-        Ok(self.of_provider(cluster, opened))
+        let mut open = self.open.0.lock();
+        if let Some((known, operator)) = &*open
+            && known == settings
+            && operator.cluster() == cluster
+        {
+            return Ok(operator.clone());
+        }
+        let operator = self.of_provider(cluster, (definition.for_operator)(cluster, settings)?);
+        *open = definition
+            .hosts
+            .map(|_| (settings.clone(), operator.clone()));
+        Ok(operator)
     }
 }
 
