@@ -189,7 +189,7 @@ impl SshProvider {
     pub(super) async fn compare_hosts(&self, spec: &Spec) -> Result<HostComparison, HostError> {
         let targets = targets_of(spec)?;
         self.targets.lock().extend(targets.clone());
-        let (list, reports) = match self.observe().await? {
+        let (list, reports) = match self.observe_with_few_logins().await? {
             Some((list, reports)) => (Some(list), reports),
             None => (None, Reports::new()),
         };

@@ -199,7 +199,7 @@ impl SshProvider {
     }
 
     /// True for a manager of the list. The file decides only for a host that the list lacks.
-    fn is_manager(&self, ip: IpAddr) -> bool {
+    pub(super) fn is_manager(&self, ip: IpAddr) -> bool {
         let listed = self
             .list
             .lock()
@@ -237,6 +237,10 @@ impl SshProvider {
         Ok(connection)
     }
 
+    pub(super) fn has_connection(&self, ip: IpAddr) -> bool {
+        self.connections.lock().contains_key(&ip)
+    }
+
     /// Keeps an open connection for later requests to the host at `ip`.
     pub(super) fn keep_connection(&self, ip: IpAddr, connection: Arc<Connection>) {
         self.connections.lock().insert(ip, connection);
@@ -268,7 +272,7 @@ impl SshProvider {
     }
 
     /// Reads the list of a manager in `reports` if it is newer. Returns true if it was.
-    async fn follow_list(&self, reports: &Reports) -> Result<bool, HostError> {
+    pub(super) async fn follow_list(&self, reports: &Reports) -> Result<bool, HostError> {
         let known = self.known_list();
 
         let newer = reports
@@ -372,8 +376,9 @@ impl SshProvider {
         admission: Admission<'_>,
     ) -> Result<Outcome, CallError> {
         let (ip, request) = self.request_of(uid, call).await?;
-        let route = self.route(ip).map_err(not_yet)?;
-        let mut session = Session::open(&route, false)
+        // From now on, listings ask the host itself, so that they show the effect.
+        let connection = self.connection(ip).map_err(not_yet)?;
+        let mut session = Session::open(&connection.route, false)
             .await
             .map_err(not_yet)?
             .ok_or_else(|| not_yet(format!("Kit is not installed; run `{}`", Kitc::Apply)))?;
@@ -688,7 +693,7 @@ impl Provider for SshProvider {
         let observed = if self.is_for_display.load(Ordering::Relaxed) {
             self.observe_through_manager().await
         } else {
-            self.observe().await
+            self.observe_with_few_logins().await
         };
         let observed = observed
             .map_err(error)?

@@ -1,6 +1,7 @@
 //! Reports of all hosts through one manager. The leader reads them every few seconds anyway, so a
-//! command that only displays them needs no login to a worker.
+//! command needs no login to a worker that it does not change.
 
+use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -43,7 +44,79 @@ fn merge(list: &HostList, own: &Reports, mut shared: Reports) -> Option<Reports>
     is_complete.then_some(shared)
 }
 
+fn answering_managers(list: &HostList, own: &Reports) -> Vec<IpAddr> {
+    let mut managers = list.managers();
+    managers.retain(|ip| own_report(list, *ip, own).is_some());
+    managers
+}
+
+/// True if Kit runs on the host at `ip`, and has no work there. No command concludes from such a report
+/// that it may create or delete something, so it may be some seconds old.
+fn is_at_rest(list: &HostList, ip: IpAddr, reports: &Reports) -> bool {
+    own_report(list, ip, reports).is_some_and(|report| {
+        report.record.live_machine().is_some()
+            && report.is_started
+            && report.problem.is_none()
+            && report.work.is_none()
+            && report.list_version == list.version
+    })
+}
+
 impl SshProvider {
+    /// Like [`Self::observe`], but an operator does not log in to a worker that the leader has just
+    /// found at rest.
+    pub(super) async fn observe_with_few_logins(
+        &self,
+    ) -> Result<Option<(HostList, Reports)>, HostError> {
+        if self.is_on_manager() {
+            return self.observe().await;
+        }
+        let (Some(list), mut reports) = self.newest_list().await? else {
+            return Ok(None);
+        };
+        reports.retain(|ip, _| list.hosts.contains_key(ip));
+        if !list.hosts.keys().all(|ip| self.has_connection(*ip)) {
+            for shared in self
+                .recent_reports_of(&answering_managers(&list, &reports))
+                .await
+            {
+                let is_enough = |ip: IpAddr| {
+                    is_at_rest(&list, ip, &shared)
+                        && !self.is_manager(ip)
+                        && !self.has_connection(ip)
+                };
+                reports.extend(shared.clone().into_iter().filter(|(ip, _)| is_enough(*ip)));
+            }
+        }
+        let others = Vec::from_iter(
+            list.hosts
+                .keys()
+                .copied()
+                .filter(|ip| !reports.contains_key(ip)),
+        );
+        reports.extend(self.reports(others).await);
+        // A manager that the file does not have may know a newer list.
+        match self.follow_list(&reports).await? {
+            true => self.observe().await,
+            false => Ok(Some((list, reports))),
+        }
+    }
+
+    async fn recent_reports_of(&self, managers: &[IpAddr]) -> Vec<Reports> {
+        let recent = async |ip: &IpAddr| {
+            self.connection(*ip)
+                .ok()?
+                .read::<Reports>(Request::RecentReports)
+                .await
+                .ok()?
+        };
+        join_all(managers.iter().map(recent))
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
     /// Like [`Self::observe`], but logs in only to managers, unless none of them has the reports.
     pub(super) async fn observe_through_manager(
         &self,
@@ -61,14 +134,9 @@ impl SshProvider {
         if let Some(reports) = merge(list, own, Reports::new()) {
             return Some(reports);
         }
-        let mut managers = list.managers();
-        managers.retain(|ip| own_report(list, *ip, own).is_some());
-        let recent = async |ip: &std::net::IpAddr| {
-            let answer = self.connection(*ip).ok()?.read(Request::RecentReports);
-            merge(list, own, answer.await.ok()??)
-        };
-        let answers = join_all(managers.iter().map(recent)).await;
-        if let Some(reports) = answers.into_iter().flatten().next() {
+        let managers = answering_managers(list, own);
+        let mut recent = self.recent_reports_of(&managers).await.into_iter();
+        if let Some(reports) = recent.find_map(|shared| merge(list, own, shared)) {
             return Some(reports);
         }
         // The Swarm has no leader, or this computer cannot log in to it.
@@ -96,6 +164,26 @@ mod tests {
             merge(&three_hosts(), &own, shared),
             Some([(ip(1), Ok(None)), (ip(2), Ok(None)), (ip(3), silent("off"))].into())
         );
+    }
+
+    #[test]
+    fn only_a_worker_that_runs_without_trouble_needs_no_login() {
+        let list = HostList {
+            version: 1,
+            ..three_hosts()
+        };
+        let is_at_rest_after = |change: fn(&mut crate::protocol::Report)| {
+            let mut report =
+                crate::provider::tests::running(list.hosts[&ip(3)].address.as_str(), false);
+            change(report.as_mut().unwrap().as_mut().unwrap());
+            is_at_rest(&list, ip(3), &Reports::from([(ip(3), report)]))
+        };
+        assert!(is_at_rest_after(|_| {}));
+        assert!(!is_at_rest_after(|it| it.record.machine = None));
+        assert!(!is_at_rest_after(|it| it.list_version = 0));
+        assert!(!is_at_rest_after(
+            |it| it.problem = Some(kit_model::HostProblem::DockerDown)
+        ));
     }
 
     #[test]

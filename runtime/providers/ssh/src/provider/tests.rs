@@ -15,7 +15,7 @@ pub(crate) fn enrollment(address: &str) -> Enrollment {
     }
 }
 
-fn running(address: &str, formed: bool) -> Result<Option<Report>, NoReport> {
+pub(crate) fn running(address: &str, formed: bool) -> Result<Option<Report>, NoReport> {
     let (generation, token) = (Generation(3), Token::new(address));
     let volume = Some(VolumeTags {
         generation,
