@@ -36,6 +36,8 @@ pub struct Operator {
     pub(crate) engines: Arc<Mutex<EnginesBySocket>>,
     /// The group of the managers, once a listing has shown it.
     pub(crate) manager_group: Arc<Mutex<Option<String>>>,
+    /// The manager that has last answered as the Swarm leader.
+    pub(crate) last_leader: Arc<Mutex<Option<Address>>>,
 }
 
 type EnginesBySocket = BTreeMap<(PathBuf, ClusterUid), Arc<ManagerEngine>>;
@@ -86,6 +88,7 @@ impl Operator {
             listing: Arc::default(),
             engines: Arc::default(),
             manager_group: Arc::default(),
+            last_leader: Arc::default(),
         }
     }
 

@@ -14,7 +14,7 @@ use kit_model::{
 use kit_provider::AccessError;
 use kit_swarm::{Engine, ManagerEngine, is_no_leader_error};
 use kit_system::{OperatorError, ResultExt as _, codes};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Endpoints;
 use super::candidates::Candidates;
@@ -26,6 +26,9 @@ const MAX_ASKED: usize = 7;
 
 /// Time for the answer of the leader, once another manager has answered.
 const LEADER_PATIENCE: Duration = Duration::from_secs(3);
+
+/// Time for the last leader to answer, before the other managers are asked too.
+const LEADER_HEAD_START: Duration = Duration::from_millis(500);
 
 /// Time for which Docker's client waits for a Swarm leader. An election takes 10 to 20 s, and a
 /// request to a manager can hang for 30 s during it.
@@ -157,8 +160,18 @@ impl Operator {
     pub(crate) async fn reach(&self, candidates: &Candidates) -> Result<Reached> {
         let mut errors = Vec::new();
         let (mut following, mut without_state) = (None, None);
-        // All at once, so that a manager that hangs delays nothing.
-        let ask = |via: Address| async move { (self.in_time(self.ask(&via)).await, via) };
+        // In parallel, because a manager may hang.
+        let last_leader = &self
+            .last_leader
+            .lock()
+            .take()
+            .filter(|it| candidates.contains(it));
+        let ask = |via: Address| async move {
+            if last_leader.as_ref().is_some_and(|leader| *leader != via) {
+                sleep(LEADER_HEAD_START).await;
+            }
+            (self.in_time(self.ask(&via)).await, via)
+        };
         let mut answers = stream::iter(candidates.to_vec())
             .map(ask)
             .buffer_unordered(MAX_ASKED);
@@ -175,6 +188,7 @@ impl Operator {
                     without_state.get_or_insert(reached);
                 }
                 Some((Ok(reached), via)) if reached.leader.as_ref() == Some(&via) => {
+                    *self.last_leader.lock() = Some(via);
                     return Ok(reached);
                 }
                 Some((Ok(reached), _)) => drop(following.get_or_insert(reached)),
