@@ -38,6 +38,8 @@ pub struct Operator {
     pub(crate) manager_group: Arc<Mutex<Option<String>>>,
     /// The manager that has last answered as the Swarm leader.
     pub(crate) last_leader: Arc<Mutex<Option<Address>>>,
+    /// The revisions of the last view. A revision never changes.
+    pub(crate) specs: Arc<Mutex<kit_planner::Specs>>,
 }
 
 type EnginesBySocket = BTreeMap<(PathBuf, ClusterUid), Arc<ManagerEngine>>;
@@ -89,6 +91,7 @@ impl Operator {
             engines: Arc::default(),
             manager_group: Arc::default(),
             last_leader: Arc::default(),
+            specs: Arc::default(),
         }
     }
 

@@ -211,24 +211,35 @@ impl Operator {
         }
     }
 
-    /// Adds what the manager knows. Skips the revisions that cannot be read.
+    /// Adds what the manager knows.
     async fn read_swarm(&self, reached: &Reached, view: &mut ClusterView) {
         view.engine = Some(Arc::clone(&reached.engine));
         view.leader.clone_from(&reached.leader);
         view.cluster_state.clone_from(&reached.cluster_state);
-        if let Some(state) = &reached.cluster_state {
-            for revision in BTreeSet::from_iter(state.value.revisions()) {
-                if let Ok(stored) = self.revision_at(&*reached.engine, revision).await {
-                    view.specs.insert(stored.spec);
-                }
+        let (specs, swarm, pools) = tokio::join!(
+            self.read_specs(reached),
+            self.in_time(reached.engine.nodes_with_tasks()),
+            self.in_time(reached.engine.overlay_pools())
+        );
+        (view.specs, view.swarm, view.overlay_pools) = (specs, swarm, pools.unwrap_or_default());
+    }
+
+    /// Returns the revisions of the cluster state that can be read. Each view reads the committed one
+    /// again, to notice a damaged copy.
+    async fn read_specs(&self, reached: &Reached) -> Specs {
+        let Some(Versioned { value: state, .. }) = &reached.cluster_state else {
+            return Specs::default();
+        };
+        let (known, mut specs) = (self.specs.lock().clone(), Specs::default());
+        for revision in BTreeSet::from_iter(state.revisions()) {
+            if let Some(spec) = known.get(revision).filter(|_| *revision != state.revision) {
+                specs.insert(Arc::clone(spec));
+            } else if let Ok(stored) = self.revision_at(&*reached.engine, revision).await {
+                specs.insert(stored.spec);
             }
-            view.specs = view.specs.scaled(&state.value);
         }
-        view.swarm = self.in_time(reached.engine.nodes_with_tasks()).await;
-        view.overlay_pools = self
-            .in_time(reached.engine.overlay_pools())
-            .await
-            .unwrap_or_default();
+        self.specs.lock().clone_from(&specs);
+        specs.scaled(state)
     }
 
     /// Adds the status of the controllers on this machine, and of those that it reaches.
