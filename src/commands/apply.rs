@@ -791,6 +791,9 @@ async fn host_committed(hosted: &mut ControllerSet, operator: &Operator) -> Oper
             Some(Err(error)) = hosted.ended() => return error,
             () = sleep(HOST_EVERY) => {}
         }
+        if operator.route().reaches_other_machines() {
+            continue;
+        }
         let mut members = operator.committed_managers().await;
         members.retain(|member| operator.can_run_controller(member));
         if let Err(error) = hosted.host(&members) {

@@ -51,6 +51,10 @@ impl Operator {
             _ => return Some(DestroyOutcome::Gone),
         }
         let inventory = self.list(uid, spec).await.ok()?;
+        // On hosts, the caches take a request for each revision of each manager.
+        if inventory.live_machines().next().is_some() {
+            return None;
+        }
         match self.cached(uid).await {
             Some((state, spec)) => kept_volumes(&inventory, Some(&spec), Some(&state)),
             None => kept_volumes(&inventory, spec, None),
