@@ -78,7 +78,7 @@ impl Operator {
     ) -> Result<()> {
         let mut poller = self.poller(time_limit);
         let (mut lost_since, mut refusals) = (None, BTreeMap::new());
-        let mut complete_since = None;
+        let (mut complete_since, mut has_changed_nodes) = (None, false);
         let mut terminations = SeenTerminations::default();
         let mut election_until = Instant::now() + ELECTION_PATIENCE;
         loop {
@@ -94,7 +94,8 @@ impl Operator {
                 {
                     check_services_have_nodes(&view)?;
                     let since = *complete_since.get_or_insert_with(Instant::now);
-                    let is_early = since.elapsed() < RETURN_PATIENCE && !poller.is_over();
+                    let is_early =
+                        has_changed_nodes && since.elapsed() < RETURN_PATIENCE && !poller.is_over();
                     let Some(name) = returning_service(&view).filter(|_| is_early) else {
                         show(progress, spec, &[], Some(&view), "");
                         return Ok(());
@@ -104,6 +105,7 @@ impl Operator {
                     text
                 }
                 Ok((Ok(found), view)) => {
+                    has_changed_nodes = true;
                     election_until = Instant::now() + ELECTION_PATIENCE;
                     if let Some(error) = held_by_pause(&found, spec, &view) {
                         return Err(error);
