@@ -57,12 +57,18 @@ impl Default for Readiness {
     }
 }
 
+/// Time for a floating IP to leave a node: 2 s for open requests, 1 s for the next holder, and a reserve.
+const FLOATING_IP_DELAY: Duration = Duration::from_secs(5);
+
 impl Readiness {
     /// Reads the fields of a role. A floating IP implies a readiness port.
     pub(crate) fn of_role(fields: &Properties) -> Parsed<Option<Self>> {
         let floating_ip = FloatingIp::of_role(fields)?.first().map(|it| it.ip);
         let own = optional(fields, "readiness", Self::from_field)?;
-        let readiness = own.or(floating_ip.map(|_| Self::default()));
+        let readiness = own.or(floating_ip.map(|_| Self {
+            delay: FLOATING_IP_DELAY,
+            ..Self::default()
+        }));
         Ok(readiness.map(|readiness| Self {
             floating_ip,
             ..readiness
