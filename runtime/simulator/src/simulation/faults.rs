@@ -35,6 +35,7 @@ impl Simulation {
         let Some(fault) = self.faults.get(index).cloned() else {
             return;
         };
+        self.has_stalls |= !fault.kind.is_change();
         if !self.cluster.can_have(fault.kind) {
             return self.log_missed(
                 &fault,

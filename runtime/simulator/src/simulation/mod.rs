@@ -166,6 +166,8 @@ pub(crate) struct Simulation {
     /// Number of requests that have not arrived yet.
     requests_in_flight: usize,
     has_partial_listings: bool,
+    /// False while seed 0 has had no fault: no request or write outlasts its lease by chance.
+    has_stalls: bool,
     seed: u64,
     moments: Vec<Moment>,
     /// [`SimCloud::changes`], and [`SimCloud::next_change_at`] after them.
@@ -228,6 +230,7 @@ impl Simulation {
             decisions: 0,
             requests_in_flight: 0,
             has_partial_listings: false,
+            has_stalls: true,
             seed,
             moments: Vec::new(),
             next_change: (0, Timestamp::ZERO),
@@ -245,6 +248,7 @@ impl Simulation {
     pub(crate) fn reseed(&mut self, seed: u64) {
         self.random = Random::new(seed, Stream::Latencies);
         self.cloud.reseed(seed);
+        self.has_stalls = seed != 0;
         self.seed = seed;
     }
 

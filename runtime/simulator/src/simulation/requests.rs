@@ -288,7 +288,7 @@ impl Simulation {
             committed: false,
         };
         self.history.note_write(member, &state, write);
-        let at = started_at + self.random.slow_latency(WRITE_LATENCY, SLOWEST_WRITE);
+        let at = started_at + self.slow_latency(WRITE_LATENCY, SLOWEST_WRITE);
         self.schedule(
             at,
             Task::Write(PendingWrite {
@@ -339,8 +339,17 @@ impl Simulation {
         }
     }
 
+    fn slow_latency(&mut self, usual: Duration, longest: Duration) -> Duration {
+        let latency = self.random.slow_latency(usual, longest);
+        if self.has_stalls {
+            latency
+        } else {
+            latency.min(usual * 12)
+        }
+    }
+
     fn sign_next(&mut self, member: &Address) {
-        let at = self.at + self.random.slow_latency(SIGN_LATENCY, SLOWEST_SIGN);
+        let at = self.at + self.slow_latency(SIGN_LATENCY, SLOWEST_SIGN);
         self.schedule_for(member, at, ControllerTask::Send);
     }
 
@@ -639,7 +648,7 @@ impl Simulation {
     /// Lets the sender of an unfinished creation send its next request. A controller checks its
     /// lease again.
     fn continue_creation(&mut self, mut sent: SentCall, process: u64) {
-        let at = self.at + self.random.slow_latency(CREATION_LATENCY, SLOWEST_CREATION);
+        let at = self.at + self.slow_latency(CREATION_LATENCY, SLOWEST_CREATION);
         let Actor::Controller { member, .. } = sent.by.clone() else {
             sent.step = self.cloud.next_step(&sent.call.action);
             sent.at = at;
