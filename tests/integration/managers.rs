@@ -304,6 +304,7 @@ async fn form(manager: &Manager) -> Graph {
         docker_source: None,
         health: false,
         join: None,
+        creation: None,
     };
     manager.write("boot.json", &serde_json::to_string(&made).expect("JSON"));
     manager.put(Path::new(env!("CARGO_BIN_EXE_kitc")), "/usr/local/bin/kitc");

@@ -196,6 +196,7 @@ fn request_of(
         docker_source: None,
         health: false,
         join: None,
+        creation: None,
     };
     let (content, ip) = (ContentHash::from("content"), Some(world.ip(ip)));
     MachineRequest {

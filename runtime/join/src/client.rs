@@ -40,6 +40,9 @@ pub enum JoinRequestError {
     /// The server did not prove that it is a manager of the Swarm. It got no data.
     #[error("not a manager of this Swarm: {0}")]
     NoManager(String),
+    /// The server gives no ticket for the voucher.
+    #[error("{0}")]
+    VoucherRefused(String),
     /// The connection ended, or the answer is invalid.
     #[error("no valid answer: {0}")]
     Broken(String),
@@ -99,7 +102,7 @@ pub(crate) async fn open<T: DeserializeOwned>(
         .map_err(|_| broken(timed_out(ANSWERED_WITHIN)))?
 }
 
-fn broken(why: impl ToString) -> JoinRequestError {
+pub(crate) fn broken(why: impl ToString) -> JoinRequestError {
     JoinRequestError::Broken(why.to_string())
 }
 

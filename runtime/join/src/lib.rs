@@ -29,13 +29,16 @@ mod pin;
 mod program;
 mod relay;
 mod server;
+mod voucher;
 mod wire;
 
 pub use client::{JoinRequestError, ask};
 pub use kit_system::machine::JOIN_PORT as PORT;
 pub use node::{NodeAnswer, NodeIdentity, NodeRequest, ask_as_node, ask_managers};
+pub use program::{own_program, serve_own_program};
 pub use relay::connect_to_peer;
 pub use server::{JoinHandler, Rejected, serve};
+pub use voucher::exchange_voucher;
 pub use wire::{Answer, JoinGrant, Request};
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! machine's user data protects the content.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
@@ -14,13 +14,15 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use kit_system::limiter::{Limiter, accept};
 use kit_system::machine::PROGRAM_PATH;
+use kit_system::own_program::{OWN_PROGRAM, own_sha256};
 use tokio::fs::File;
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_util::io::ReaderStream;
 
-use super::server::JoinHandler;
+use super::server::DOWNLOADS;
 
 /// Timeout for a request.
 const REQUEST_WITHIN: Duration = Duration::from_secs(5);
@@ -32,11 +34,29 @@ const SENT_WITHIN: Duration = Duration::from_secs(300);
 /// took minutes for one download.
 const CHUNK_BYTES: usize = 1 << 20;
 
+/// Returns the path of the running program, if it has this SHA-256.
+#[must_use]
+pub fn own_program(sha256: &str) -> Option<PathBuf> {
+    own_sha256()
+        .is_ok_and(|own| own == sha256)
+        .then(|| OWN_PROGRAM.into())
+}
+
+/// Serves only the running program, on a first manager that has no Swarm yet. Runs until it is
+/// dropped.
+pub async fn serve_own_program(listener: TcpListener) {
+    let mut limiter = Limiter::new(DOWNLOADS);
+    loop {
+        let (stream, from) = accept(&listener).await;
+        limiter.admit(from, false, |_| serve(stream, &own_program));
+    }
+}
+
 /// Answers one request for a program. Errors of the client are ignored: it tries again.
-pub(crate) async fn serve(stream: TcpStream, handler: &Arc<dyn JoinHandler>) {
+pub(crate) async fn serve(stream: TcpStream, find: &(impl Fn(&str) -> Option<PathBuf> + Sync)) {
     let service = service_fn(|request: Request<Incoming>| async move {
         let sha256 = request.uri().path().strip_prefix(PROGRAM_PATH);
-        let found = match sha256.and_then(|sha256| handler.program(sha256)) {
+        let found = match sha256.and_then(find) {
             Some(path) => opened(&path).await.ok(),
             None => None,
         };

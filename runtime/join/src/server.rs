@@ -186,10 +186,11 @@ impl Server {
         let (handler, turns) = (Arc::clone(&self.handler), Arc::clone(&self.turns));
         let is_reserved = handler.is_reserved(from);
         let download = |_| async move {
+            let find = |sha256: &str| handler.program(sha256);
             if is_reserved {
-                program::serve(stream, &handler).await;
+                program::serve(stream, &find).await;
             } else if let Ok(_turn) = timeout(TURN_WITHIN, turns.acquire()).await {
-                program::serve(stream, &handler).await;
+                program::serve(stream, &find).await;
             }
         };
         self.downloads.lock().admit(from, is_reserved, download);

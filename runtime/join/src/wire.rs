@@ -6,7 +6,8 @@ use std::net::IpAddr;
 
 use kit_graph::{SecretText, Secrets, Value};
 use kit_model::{
-    Address, BootReport, ClusterUid, EnsembleOrders, Generation, Nonce, Ticket, Timestamp,
+    Address, BootReport, ClusterUid, EnsembleOrders, Generation, Nonce, SignedPin, Ticket,
+    Timestamp, VoucherStep,
 };
 use kit_system::event_log::EventRecord;
 use serde::de::DeserializeOwned;
@@ -49,6 +50,9 @@ pub struct Request {
     /// since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub events_after: Option<Timestamp>,
+    /// Set if the machine has no ticket yet. `ticket` is then the proof of its voucher for this step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub voucher: Option<VoucherStep>,
 }
 
 impl Request {
@@ -70,6 +74,7 @@ impl Request {
             found: None,
             secrets: false,
             events_after: None,
+            voucher: None,
         }
     }
 
@@ -116,6 +121,10 @@ pub enum Answer {
         #[serde(serialize_with = "expose_all", deserialize_with = "hide_all")]
         secrets: Secrets,
     },
+    /// The answer to [`VoucherStep::Pin`].
+    Pin(SignedPin),
+    /// The answer to [`VoucherStep::Ticket`].
+    Ticket(Ticket),
     /// The report was stored.
     #[serde(rename = "heard")]
     Stored {},

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ticket::creation::{CreationKey, CreationSecret, Voucher};
 use crate::{
     Address, ClusterUid, EnsembleMember, EnsembleScripts, Generation, JoinCredentials, Maintenance,
     NodeId, RevisionId, SwarmPin,
@@ -68,6 +69,29 @@ pub struct BootDocument {
     /// recovery. The sender adds this field, and it is not part of the hash.
     #[serde(rename = "entry", default, skip_serializing_if = "Option::is_none")]
     pub join: Option<Box<JoinCredentials>>,
+    /// Set if an operator has created the machine before the Swarm. It is not part of the hash.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub creation: Option<CreationSecret>,
+}
+
+impl BootDocument {
+    /// Returns the key with which the first manager checks vouchers.
+    #[must_use]
+    pub const fn creation_key(&self) -> Option<&CreationKey> {
+        match &self.creation {
+            Some(CreationSecret::Key(key)) => Some(key),
+            _ => None,
+        }
+    }
+
+    /// Returns the voucher of a machine that was created next to the first manager.
+    #[must_use]
+    pub const fn voucher(&self) -> Option<&Voucher> {
+        match &self.creation {
+            Some(CreationSecret::Voucher(voucher)) => Some(voucher),
+            _ => None,
+        }
+    }
 }
 
 /// Identifies the disk of a machine, and tells if it may be formatted.

@@ -159,6 +159,12 @@ fn digest(parts: &[&[u8]]) -> String {
 /// Number of the 32 digits of a token that [`Token::in_revision`] keeps.
 const STEM_DIGITS: usize = 24;
 
+/// Number of digits that [`Token::with_mark`] keeps.
+const UNMARKED_DIGITS: usize = 16;
+
+/// The digits that follow them in a marked token. The last eight identify the key.
+const MARK: &str = "00000000";
+
 impl Token {
     /// Returns the token for the machine of `address`.
     #[must_use]
@@ -222,7 +228,33 @@ impl Token {
     /// Returns the next token, if the result of this one is lost.
     #[must_use]
     pub fn after(&self) -> Self {
-        Self::new(digest(&[b"kit after", self.as_bytes()]))
+        let next = Self::new(digest(&[b"kit after", self.as_bytes()]));
+        match self.is_marked() {
+            true => Self::new([next.split_at_mark().0, self.split_at_mark().1].concat()),
+            false => next,
+        }
+    }
+
+    pub(crate) fn with_mark(&self, fingerprint: &[u8]) -> Self {
+        let end = digest(&[fingerprint]);
+        Self::new([self.split_at_mark().0, MARK, &end[STEM_DIGITS..]].concat())
+    }
+
+    /// True for the token of a first manager with a key; see [`crate::CreationKey::mark`].
+    #[must_use]
+    pub fn is_marked(&self) -> bool {
+        self.split_at_mark().1.starts_with(MARK)
+    }
+
+    /// True if this token is `plain`, with or without a mark.
+    #[must_use]
+    pub fn equals_without_mark(&self, plain: &Self) -> bool {
+        self == plain || (self.is_marked() && self.split_at_mark().0 == plain.split_at_mark().0)
+    }
+
+    fn split_at_mark(&self) -> (&str, &str) {
+        let text = self.as_str();
+        text.split_at_checked(UNMARKED_DIGITS).unwrap_or((text, ""))
     }
 }
 

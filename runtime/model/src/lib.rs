@@ -158,6 +158,7 @@ pub use swarm::{
     OverlayNetwork, Reachability, SwarmView,
 };
 pub use swarm_options::{DOCKER_HEARTBEAT, OptionChange, SwarmOptions};
+pub use ticket::creation::{CreationKey, CreationSecret, SignedPin, Voucher, VoucherStep};
 pub use ticket::{
     CaDigest, JoinCredentials, Nonce, NonceHash, Redemption, SwarmPin, Ticket, TicketKey,
 };

@@ -1,5 +1,7 @@
 //! Join tickets of new machines, and how a machine verifies the managers.
 
+pub(crate) mod creation;
+
 use std::net::IpAddr;
 
 use base64::Engine as _;
@@ -57,18 +59,13 @@ impl Ticket {
         address: &Address,
         generation: Generation,
     ) -> Self {
-        let mut mac = Hmac::<Sha256>::new_from_slice(key.expose()).expect("HMAC takes any key");
-        for part in [
+        let parts = [
             b"kit ticket",
             uid.as_bytes(),
             address.as_bytes(),
             &generation.0.to_be_bytes(),
-        ] {
-            // The length prevents collisions between different lists of parts.
-            mac.update(&(part.len() as u64).to_be_bytes());
-            mac.update(part);
-        }
-        Self(HexSecret::new(&mac.finalize().into_bytes()))
+        ];
+        Self(sign(key.expose(), &parts))
     }
 
     /// Returns true if the ticket belongs to the machine, in constant time.
@@ -80,9 +77,25 @@ impl Ticket {
         address: &Address,
         generation: Generation,
     ) -> bool {
-        let expected = Self::of(key, uid, address, generation);
-        self.0.expose().ct_eq(expected.0.expose()).into()
+        self.matches(&Self::of(key, uid, address, generation))
     }
+
+    /// Compares two tickets in constant time.
+    #[must_use]
+    pub fn matches(&self, other: &Self) -> bool {
+        self.0.expose().ct_eq(other.0.expose()).into()
+    }
+}
+
+/// Returns the HMAC of a list of parts.
+fn sign(key: &[u8], parts: &[&[u8]]) -> HexSecret<TICKET_DIGITS> {
+    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes any key");
+    for part in parts {
+        // The length prevents collisions between different lists of parts.
+        mac.update(&(part.len() as u64).to_be_bytes());
+        mac.update(part);
+    }
+    HexSecret::new(&mac.finalize().into_bytes())
 }
 
 /// Random number that identifies a machine when it repeats a request.

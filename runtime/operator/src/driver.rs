@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kit_controller::{describe_failure, logged};
 use kit_model::{
     Action, Address, Authority, BootInstant, Call, CallError, CallId, ClusterUid, ErrorClass,
@@ -46,6 +47,25 @@ impl Operator {
             not_after: self.now().boot + self.policy().lease_duration,
             action,
         }
+    }
+
+    async fn send_to_provider(&self, uid: &ClusterUid, call: &Call) -> Outcome {
+        let admission = || {
+            LeaseGuard::Operator.admit(call, &self.policy(), self.now())?;
+            fail_point(Point::OperatorCallAdmitted, call.action.verb());
+            Ok(())
+        };
+        let send = async {
+            timeout(
+                self.time_limit(),
+                self.provider().send(uid, call, &admission),
+            )
+            .await
+            .unwrap_or_else(|_| Outcome::Unknown("the provider did not answer in time".to_owned()))
+        };
+        let outcome = logged(call, send).await;
+        fail_point(Point::OperatorCallAnswered, call.action.verb());
+        outcome
     }
 
     /// Sends a request to the Swarm. Returns its failure, if any.
@@ -156,37 +176,60 @@ impl<'a> Driver<'a> {
         step: &Step,
         is_final: impl Fn(&CallError) -> bool,
     ) -> Result<Option<String>> {
-        let operator = self.operator;
-        let (now, policy) = (operator.now(), operator.policy());
-        if self
-            .retries
-            .may_send(&step.address, &step.action, now)
-            .is_err()
-        {
+        let Some(call) = self.begin(step) else {
             return Ok(None);
+        };
+        let outcome = self.operator.send_to_provider(self.uid, &call).await;
+        self.finish(step, &call, outcome, is_final).map(Some)
+    }
+
+    /// Like [`Self::send`], for steps that do not depend on each other. Returns the line of the
+    /// first one that was sent.
+    pub(crate) async fn send_together(
+        &mut self,
+        steps: &[Step],
+        is_final: impl Fn(&Step, &CallError) -> bool,
+    ) -> Result<Option<String>> {
+        let calls = Vec::from_iter(
+            steps
+                .iter()
+                .filter_map(|step| Some((step, self.begin(step)?))),
+        );
+        let requests = calls
+            .iter()
+            .map(|(_, call)| self.operator.send_to_provider(self.uid, call));
+        let outcomes = join_all(requests).await;
+        let mut first = None;
+        for ((step, call), outcome) in calls.iter().zip(outcomes) {
+            first.get_or_insert(self.finish(step, call, outcome, |error| is_final(step, error))?);
         }
-        let mut request = self.describe(step);
-        self.progress.request(&format!("{request} ({})", step.why));
-        let call = operator.call(&step.address, step.action.clone());
-        let lease_guard = LeaseGuard::Operator;
-        let admission = || {
-            lease_guard.admit(&call, &policy, operator.now())?;
-            fail_point(Point::OperatorCallAdmitted, call.action.verb());
-            Ok(())
-        };
-        self.retries.sent(&call, now, &policy);
-        let send = async {
-            timeout(
-                operator.time_limit(),
-                operator.provider().send(self.uid, &call, &admission),
-            )
-            .await
-            .unwrap_or_else(|_| Outcome::Unknown("the provider did not answer in time".to_owned()))
-        };
-        let outcome = logged(&call, send).await;
-        fail_point(Point::OperatorCallAnswered, call.action.verb());
+        Ok(first)
+    }
+
+    /// Records and reports the request of a step, unless it was sent shortly before.
+    fn begin(&mut self, step: &Step) -> Option<Call> {
+        let now = self.operator.now();
         self.retries
-            .answered(&call, &outcome, operator.now(), &policy);
+            .may_send(&step.address, &step.action, now)
+            .ok()?;
+        self.progress
+            .request(&format!("{} ({})", self.describe(step), step.why));
+        let call = self.operator.call(&step.address, step.action.clone());
+        self.retries.sent(&call, now, &self.operator.policy());
+        Some(call)
+    }
+
+    /// Records and reports the result of a step.
+    fn finish(
+        &mut self,
+        step: &Step,
+        call: &Call,
+        outcome: Outcome,
+        is_final: impl Fn(&CallError) -> bool,
+    ) -> Result<String> {
+        let (operator, mut request) = (self.operator, self.describe(step));
+        self.retries
+            .answered(call, &outcome, operator.now(), &operator.policy());
         match describe_failure(&outcome) {
             Some(failure) => {
                 request += &format!(": {failure}");
@@ -208,7 +251,7 @@ impl<'a> Driver<'a> {
             let refusal = OperatorError::caused_by(codes::PROVIDER_SILENT, what, error.clone());
             return Err(operator.with_remedy(refusal, &error.code));
         }
-        Ok(Some(request))
+        Ok(request)
     }
 
     /// Sends steps in order, and fails at the first one that can never succeed.

@@ -199,7 +199,7 @@ impl DryRun {
             retries: &mut RetryTracker::default(),
             now: Now::default(),
         }
-        .bootstrap();
+        .bootstrap(None);
         Self::new(new, None, inventory).with_plan(plan, inventory.wording())
     }
 

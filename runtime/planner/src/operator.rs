@@ -1,8 +1,9 @@
-//! Plans of the operator's process: create the first manager, recover managers if none can lead,
+//! Plans of the operator's process: create the first machines, recover managers if none can lead,
 //! and destroy a cluster.
 //!
 //! Once a volume is formed, only the Swarm leader creates anything else.
 
+mod bootstrap;
 pub(crate) mod change;
 pub(crate) mod restore;
 
@@ -13,13 +14,14 @@ use std::sync::Arc;
 use kit_model::{
     Action, Address, Approval, BlockedCondition, ClusterState, ClusterUid, Condition, Difference,
     Generation, Inventory, Machine, MachineChange, MachineId, MachineState, ManagerState,
-    MemberSpec, Now, Plan, ResourceSpec, Spec, Step, SwarmView, Token, VolumeState, labels_of,
+    MemberSpec, Now, Plan, ResourceSpec, Spec, Step, SwarmView, Token, VolumeSpec, VolumeState,
+    labels_of,
 };
 
 use crate::observation::members::ObservedState;
 use crate::observation::quorum::majority;
 use crate::reconcile_state::retries::RetryTracker;
-use crate::repair::{self, LostMachine, RepairStep, machine_request};
+use crate::repair::{self, LostMachine, RepairStep};
 use crate::step::waits;
 
 /// Next step of a resource, volume or member: a request with its reason, nothing, or the condition
@@ -52,47 +54,6 @@ pub struct OperatorPlanner<'a> {
 }
 
 impl OperatorPlanner<'_> {
-    /// Plans the creation of a cluster: its resources, the volumes of the managers, and the first
-    /// manager. It may be interrupted and repeated at any point. Returns an empty plan if the Swarm was
-    /// formed.
-    #[must_use]
-    pub fn bootstrap(mut self) -> Plan {
-        let Self {
-            spec, inventory, ..
-        } = self;
-        if is_formed(inventory) {
-            return Plan::default();
-        }
-        if !inventory.complete {
-            // A formed volume may be missing.
-            return waits(Condition::PartialListing);
-        }
-        let mut plan = self.create_resources(Generation(0));
-        // Without a network, an unmanaged resource with a member's IP address is in another one.
-        let has_network = plan == Plan::default();
-        let Some(seed) = spec.seed() else { return plan };
-        for member in managers(spec) {
-            add(
-                &mut plan,
-                &member.address,
-                self.volume_step(member, Generation(0)),
-            );
-        }
-        if plan == Plan::default() {
-            add(&mut plan, &seed.address, self.first_manager_step(seed));
-        }
-        // The operator can free the IP addresses of the other members before the leader needs them.
-        for (address, member) in &spec.members {
-            if has_network
-                && *address != seed.address
-                && let Some(condition) = repair::unmanaged_holder(member.ip, inventory)
-            {
-                add(&mut plan, address, Err(condition));
-            }
-        }
-        plan
-    }
-
     /// Plans the declared resources. The plan is empty once all are ready.
     pub(crate) fn create_resources(&self, generation: Generation) -> Plan {
         let mut plan = Plan::default();
@@ -104,11 +65,13 @@ impl OperatorPlanner<'_> {
         plan
     }
 
-    pub(crate) fn volume_step(&mut self, member: &MemberSpec, generation: Generation) -> NextStep {
-        let Some(properties) = &member.volume else {
+    pub(crate) fn volume_step(&mut self, address: &Address, generation: Generation) -> NextStep {
+        let Some(VolumeSpec {
+            member, properties, ..
+        }) = self.spec.volume(address)
+        else {
             return Ok(None);
         };
-        let address = &member.address;
         match self
             .inventory
             .volume_of(address)
@@ -120,7 +83,7 @@ impl OperatorPlanner<'_> {
                 Action::CreateVolume {
                     address: address.clone(),
                     generation,
-                    properties: Arc::clone(properties),
+                    properties: Arc::new(properties.clone()),
                     machine: Arc::clone(&member.machine),
                     ip: member.ip,
                     snapshot: None,
@@ -135,63 +98,6 @@ impl OperatorPlanner<'_> {
                     .choose("none exists yet", "it is new in the cluster"),
             ),
         }
-    }
-
-    fn first_manager_step(&mut self, seed: &MemberSpec) -> NextStep {
-        let Self {
-            spec,
-            uid,
-            inventory,
-            ..
-        } = *self;
-        let address = &seed.address;
-        let swarm = SwarmView::default();
-        let observed = ObservedState::new(spec, inventory, &swarm);
-        self.retries
-            .note_created(|address, token| observed.created_with(address, token));
-        let member = observed.member(address);
-        // A machine that cannot initialize the Swarm has no leader to replace it. On a host, its
-        // `setup` may still run.
-        for machine in member.live() {
-            if machine.ownership.content != seed.content
-                && !inventory.self_reported
-                && machine.state != MachineState::ShuttingDown
-            {
-                let why = format!(
-                    "{} has not initialized the Swarm, and its configuration changed",
-                    machine.id
-                );
-                return self.unless_pending(address, terminate(machine), &why);
-            }
-        }
-        if let RepairStep::Send(action, why) =
-            repair::next_step(member, seed.ip, seed.volume.is_some(), inventory)?
-        {
-            return send(action, &why);
-        }
-        if let Some(machine) = member.live().next() {
-            return Err(Condition::Joining {
-                machine: machine.id.clone(),
-            });
-        }
-        let (token, why) = match member.dead() {
-            None => (
-                Token::of_generation(uid, address, Generation(0)),
-                "first manager of a new cluster".to_owned(),
-            ),
-            Some(dead) => (
-                Token::of_recovery(uid, address, &dead.id, &seed.content),
-                inventory.wording().choose(
-                    format!("the first manager {} was terminated", dead.id),
-                    "Docker was stopped on the first manager".into(),
-                ) + " before it initialized the Swarm",
-            ),
-        };
-        let token = self.retries.token(address, token, self.now);
-        let Some(request) = machine_request(uid, spec, address, Generation(0), token) else {
-            return Ok(None);
-        };
-        self.unless_pending(address, Action::CreateMachine(Arc::new(request)), &why)
     }
 
     /// Returns the step, or the time of its next attempt.

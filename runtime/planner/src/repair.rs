@@ -202,7 +202,8 @@ impl LostMachine {
 /// True if a machine was created without an operation, so that its generation does not tell when.
 pub(crate) fn is_from_recovery(machine: &Machine) -> bool {
     let tags = &machine.ownership;
-    tags.token != Token::of_generation(&tags.uid, &tags.address, tags.generation)
+    let of_operation = Token::of_generation(&tags.uid, &tags.address, tags.generation);
+    !tags.token.equals_without_mark(&of_operation)
 }
 
 /// Returns a substitute for the ID of a machine that the provider no longer lists.

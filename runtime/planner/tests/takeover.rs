@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Authority, BootId, BootInstant, Call, CallId, ClusterState,
-    ControllerIdentity, Effect, Epoch, Event, Inventory, Leadership, LeaseHolder, LeaseState,
-    MachineId, MachineState, Now, Observation, Outcome, Policy, StateVersion, SwarmView, Timestamp,
-    Versioned, VolumeState,
+    ControllerIdentity, CreationKey, Effect, Epoch, Event, Generation, Inventory, Leadership,
+    LeaseHolder, LeaseState, MachineId, MachineState, Now, Observation, Outcome, Policy,
+    StateVersion, SwarmView, Timestamp, Token, Versioned, VolumeState,
 };
 use kit_planner::{ControllerRole, OperatorPlanner, Reconciler, RetryTracker};
 
@@ -121,7 +121,7 @@ fn operator_leaves_a_formed_cluster_to_its_leader() {
             retries: &mut RetryTracker::default(),
             now: Now::default(),
         }
-        .bootstrap()
+        .bootstrap(None)
     };
     assert!(!bootstrap(&cluster).steps.is_empty());
     cluster.apply("healthy managers.m1");
@@ -149,7 +149,7 @@ fn first_manager_of_an_earlier_file_is_replaced_before_the_swarm_exists() {
             retries: &mut retries,
             now: Now::default(),
         }
-        .bootstrap();
+        .bootstrap(None);
         Vec::from_iter(plan.steps.into_iter().map(|step| step.action))
     };
     assert_eq!(actions(&cluster), []);
@@ -162,6 +162,35 @@ fn first_manager_of_an_earlier_file_is_replaced_before_the_swarm_exists() {
     );
     cluster.inventory.volumes[0].formed = true;
     assert_eq!(actions(&cluster), [], "the leader updates a running Swarm");
+}
+
+#[test]
+fn other_machines_need_the_key_and_revision_of_the_first_manager() {
+    let mut cluster = TestCluster::new();
+    cluster.apply("healthy managers.m1 managers.m2 managers.m3");
+    let (spec, mut inventory) = (&cluster.specs["A"], cluster.inventory.clone());
+    inventory.machines.truncate(1);
+    inventory.volumes[0].formed = false;
+    for volume in &mut inventory.volumes[1..] {
+        (volume.formed, volume.state) = (false, VolumeState::Available);
+    }
+    let (own, other) = (CreationKey::new([1; 32]), CreationKey::new([2; 32]));
+    let plain = Token::of_generation(&UID.into(), &"managers.m1".into(), Generation(0));
+    let mut created_next_to = |token| {
+        inventory.machines[0].ownership.token = token;
+        let planner = OperatorPlanner {
+            spec,
+            uid: &UID.into(),
+            inventory: &inventory,
+            retries: &mut RetryTracker::default(),
+            now: Now::default(),
+        };
+        planner.bootstrap(Some(&own)).steps.len()
+    };
+    assert_eq!(created_next_to(own.mark(&plain, &spec.revision)), 2);
+    assert_eq!(created_next_to(other.mark(&plain, &spec.revision)), 0);
+    assert_eq!(created_next_to(own.mark(&plain, &"earlier".into())), 0);
+    assert_eq!(created_next_to(plain), 0);
 }
 
 #[test]
@@ -190,7 +219,7 @@ fn failing_first_manager_is_recreated_with_backoff() {
             retries: &mut retries,
             now,
         }
-        .bootstrap();
+        .bootstrap(None);
         let Some(step) = plan.steps.first() else {
             continue;
         };

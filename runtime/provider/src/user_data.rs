@@ -31,6 +31,15 @@ pub const START: &str = "kit_program\nkit_boot\n";
 
 const PRELUDE: &str = include_str!("user_data/prelude.sh");
 
+/// Replaces the prelude's growing pauses on a machine that boots next to the first manager. It
+/// waits for `kitc` as long as that manager does, and then stops too, because it costs money.
+const AWAIT_FIRST_MANAGER: &str = r#"kit_off=$(($(kit_uptime) + 3600))
+kit_wait() {
+[ "$(kit_uptime)" -lt "$kit_off" ] || poweroff
+[ -z "$kit_why" ] && sleep 1
+}
+"#;
+
 /// Shell code that moves sshd to the port `$KIT_SSH_PORT`.
 const SSH_PORT: &str = include_str!("user_data/ssh_port.sh");
 
@@ -157,7 +166,16 @@ impl UserData<'_> {
         let (url, sha256) = self
             .program
             .map_or(("", ""), |program| (program.url(), program.sha256()));
-        let managers = quoted(&self.managers.join(" "));
+        let managers = match (self.boot.voucher(), self.program) {
+            // The first manager has not started yet either.
+            (Some(_), Some(_)) => &[],
+            (Some(_), None) => {
+                script.push_str(AWAIT_FIRST_MANAGER);
+                self.managers
+            }
+            (None, _) => self.managers,
+        };
+        let managers = quoted(&managers.join(" "));
         let _ = writeln!(
             script,
             "KIT_MANAGERS={managers}\nKIT_URL={}\nKIT_SHA256={}",
@@ -278,6 +296,7 @@ mod tests {
             docker_source: None,
             health: false,
             join: None,
+            creation: None,
         };
         let script = UserData {
             boot: &boot,

@@ -57,6 +57,7 @@ fn document() -> BootDocument {
         docker_source: None,
         health: false,
         join: None,
+        creation: None,
     }
 }
 

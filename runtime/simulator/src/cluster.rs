@@ -36,6 +36,7 @@ pub struct SimulatedCluster {
     /// True if the machines are hosts that Kit cannot create.
     has_hosts: bool,
     has_tokens: bool,
+    has_creation_key: bool,
     /// Members and slots that are checked in each listing.
     watched: Arc<[Address]>,
     /// Services of its Swarm.
@@ -114,6 +115,7 @@ impl SimulatedCluster {
             substituted,
             has_hosts,
             has_tokens: true,
+            has_creation_key: true,
             watched,
             stack: Arc::default(),
             node_size: LARGE_NODE,
@@ -148,6 +150,20 @@ impl SimulatedCluster {
             has_tokens: false,
             ..self
         }
+    }
+
+    /// Returns the same cluster with a first manager that has no creation key, as in a stack of
+    /// CloudFormation. Its leader creates all other machines.
+    #[must_use]
+    pub fn in_two_boots(self) -> Self {
+        Self {
+            has_creation_key: false,
+            ..self
+        }
+    }
+
+    pub(crate) const fn has_creation_key(&self) -> bool {
+        self.has_creation_key
     }
 
     pub(crate) const fn has_tokens(&self) -> bool {

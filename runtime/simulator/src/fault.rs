@@ -119,6 +119,9 @@ faults! {
     Availability "availability" Operator 0 "commits in turn: the opposite `tasks` for managers, a drained member in each group, a paused one, and the file's settings";
     BackUp "back-up" Operator 0 "backs up the data of all services; the operator then restores a held member instead of giving its data up";
     MoveData "move-data" Operator 0 "commits each label that only one member has for the next member, which moves its data";
+    KillApply "kill-apply" Everywhere 10 "kills the command that creates the cluster, and runs it again later";
+    SecondApply "second-apply" Operator 0 "runs the command that creates the cluster a second time, in the same directory";
+    OtherApply "other-apply" Operator 0 "runs the command that creates the cluster on another computer too";
 }
 
 /// Target of a fault.
@@ -179,7 +182,12 @@ impl FaultKind {
 
     /// False if a schedule has it only on request, so that each seed keeps its faults.
     pub(crate) const fn is_drawn(self) -> bool {
-        !matches!(self, Self::BackUp | Self::MoveData)
+        !matches!(self, Self::BackUp | Self::MoveData) && !self.hits_creation()
+    }
+
+    /// True if it concerns the command that creates the cluster.
+    pub(crate) const fn hits_creation(self) -> bool {
+        matches!(self, Self::KillApply | Self::SecondApply | Self::OtherApply)
     }
 
     /// True if a manager with this fault loses its Swarm state or its vote.

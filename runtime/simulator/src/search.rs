@@ -13,7 +13,8 @@ use crate::{Fault, FaultKind, Origin, Run, SimulatedCluster, Simulator, Target};
 /// Time in which a cluster has shrunk, before it grows again.
 const SHRINKING_TIME: Duration = Duration::from_mins(10);
 
-/// A commit or a request of a controller.
+/// A commit or a request of a controller. An operator's request for a new cluster counts as one of
+/// the first manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Moment {
     pub(crate) at: Timestamp,
@@ -155,6 +156,7 @@ impl SearchNode {
             .map(|group| group.role);
         match kind {
             Deploy | DeployData => self.from == Origin::Ready,
+            _ if kind.hits_creation() => self.from == Origin::Boot,
             Promote => role == Some(Role::Worker),
             StaleVoter | Demote if role != Some(Role::Manager) => false,
             _ if kind.hits_controller() => target == Some(&moment.actor),

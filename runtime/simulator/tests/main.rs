@@ -2,6 +2,7 @@
 
 mod autoscaling;
 mod clusters;
+mod creation;
 mod data;
 mod data_moves;
 mod drawn;

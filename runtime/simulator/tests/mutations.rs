@@ -311,7 +311,8 @@ fn clusters(mutation: &Mutation) -> Vec<Simulator> {
     };
     clusters
         .into_iter()
-        .map(|cluster| Simulator::new(cluster, Policy::default()))
+        // The times of the schedules were chosen for this order. `creation.rs` tests the other one.
+        .map(|cluster| Simulator::new(cluster.in_two_boots(), Policy::default()))
         .collect()
 }
 

@@ -24,13 +24,27 @@ fn shapes_without_tokens() -> Vec<SimulatedCluster> {
 /// Returns simulators that create their cluster on first use, and only once.
 fn simulators(
     clusters: Vec<SimulatedCluster>,
+    create: fn(SimulatedCluster) -> Simulator,
 ) -> Vec<LazyCell<Simulator, impl FnOnce() -> Simulator>> {
-    let simulator = |cluster| LazyCell::new(move || Simulator::new(cluster, Policy::default()));
+    let simulator = |cluster| LazyCell::new(move || create(cluster));
     clusters.into_iter().map(simulator).collect()
+}
+
+fn in_one_boot(cluster: SimulatedCluster) -> Simulator {
+    Simulator::new(cluster, Policy::default())
 }
 
 #[test]
 fn fixed_schedules_break_nothing() {
+    let (earlier, later) = SCHEDULES.split_once("[one boot]").expect("two sections");
+    check_schedules(earlier, |cluster| {
+        Simulator::new(cluster.in_two_boots(), Policy::default())
+    });
+    check_schedules(later, in_one_boot);
+}
+
+fn check_schedules(schedules: &str, create: fn(SimulatedCluster) -> Simulator) {
+    let simulators = |clusters| simulators(clusters, create);
     let shapes = simulators(SimulatedCluster::shapes().expect("the clusters"));
     let shapes_without_tokens = simulators(shapes_without_tokens());
     let combinations = simulators(SimulatedCluster::combinations().expect("the clusters"));
@@ -39,7 +53,7 @@ fn fixed_schedules_break_nothing() {
     let with_mesh = simulators(SimulatedCluster::all_with_mesh(&with_mesh).expect("the clusters"));
     let mut by_size = BTreeMap::new();
     let mut broken = Vec::new();
-    for line in SCHEDULES
+    for line in schedules
         .lines()
         .filter(|line| !line.trim().is_empty() && !line.starts_with('#'))
     {
@@ -70,22 +84,19 @@ fn fixed_schedules_break_nothing() {
                     drawn_cluster
                 };
                 let cluster = draw(seed.into()).expect(line);
-                (
-                    drawn.get_or_init(|| Simulator::new(cluster, Policy::default())),
-                    seed,
-                )
+                (drawn.get_or_init(|| create(cluster)), seed)
             }
             [seed] => (&**shape_of(seed.into(), shapes).expect(line), seed),
             [managers, workers, members, seed] => {
-                let create = || {
+                let of_size = || {
                     let mut cluster = SimulatedCluster::of_size(managers, workers).expect(line);
                     if members > 0 {
                         cluster = cluster.with_service(members).expect(line);
                     }
-                    Simulator::new(cluster, Policy::default())
+                    create(cluster)
                 };
                 let known = by_size.entry((managers, workers, members));
-                (&*known.or_insert_with(create), seed)
+                (&*known.or_insert_with(of_size), seed)
             }
             _ => panic!("expected one or four numbers: {line}"),
         };
@@ -113,7 +124,9 @@ fn unlisted_creation_is_not_repeated() {
         .insert("listing_lag".to_owned(), lag);
     graph.hash = graph.content_hash();
     let simulator = Simulator::new(
-        SimulatedCluster::new(graph).expect("a cluster"),
+        SimulatedCluster::new(graph)
+            .expect("a cluster")
+            .in_two_boots(),
         Policy::default(),
     );
     let fault = |kind, text: &str| Fault::parse(kind, text).expect("a fault");
@@ -133,7 +146,7 @@ fn unlisted_creation_is_not_repeated() {
 
 #[test]
 fn cloud_without_tokens_breaks_nothing() {
-    let shapes = simulators(shapes_without_tokens());
+    let shapes = simulators(shapes_without_tokens(), in_one_boot);
     let kinds = kit_simulator::FAULTS.iter().map(|info| info.kind).collect();
     for seed in 1..=200 {
         let simulator = shape_of(seed, &shapes).expect("a cluster");

@@ -60,6 +60,10 @@ const MAX_DOCUMENT_BYTES: usize = 64 << 10;
 /// it.
 pub const REVISION: &str = "revision.json";
 
+/// File in the same directory with the join ticket that a machine got for its voucher. The boot
+/// document cannot keep it, because user data writes that again at each start.
+pub const TICKET: &str = "ticket.json";
+
 /// Reason why this machine has no usable boot document at a path.
 #[derive(Debug, thiserror::Error)]
 pub enum BootDocumentError {
@@ -98,7 +102,8 @@ fn first_revision(document: &Path) -> io::Result<Graph> {
     }
 }
 
-/// Reads the boot document at `path`, with the values of a stack. None if it does not exist.
+/// Reads the boot document at `path`, with the values of a stack and the [`TICKET`]. None if it
+/// does not exist.
 ///
 /// # Errors
 /// If it cannot be read, or is invalid.
@@ -115,6 +120,9 @@ pub fn boot_document_at(path: &Path) -> io::Result<Option<BootDocument>> {
         if let Some(disk) = &mut document.disk {
             disk.serial = stack.record.serial;
         }
+    }
+    if let Some(document) = document.as_mut().filter(|it| it.voucher().is_some()) {
+        document.join = atomic_file::read_json(&path.with_file_name(TICKET), MAX_DOCUMENT_BYTES)?;
     }
     Ok(document)
 }
@@ -150,6 +158,7 @@ mod tests {
             docker_source: None,
             health: false,
             join: None,
+            creation: None,
         };
         std::fs::write(&path, serde_json::to_vec(&document).unwrap()).unwrap();
         assert_eq!(boot_document_at(&path).unwrap(), Some(document));

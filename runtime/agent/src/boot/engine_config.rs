@@ -152,6 +152,7 @@ mod tests {
             docker_source: None,
             health: false,
             join: None,
+            creation: None,
         }
     }
 

@@ -40,7 +40,7 @@ impl Machine<'_> {
         {
             return;
         }
-        let Ok(Some(managers)) = self.join_attempts() else {
+        let Ok(Some(managers)) = self.join_attempts().await else {
             return;
         };
         let mut failure = Some("the script `health` has not run yet".to_owned());

@@ -11,7 +11,7 @@ use kit_planner::{FoundRecord, FoundSwarm, VolumeRecord};
 use kit_swarm::{CommandError, Engine, EngineUnit as _, Identity, node_on_disk};
 use kit_system::event_log::EVENTS;
 use kit_system::file_lock::FileLock;
-use kit_system::machine::REVISION;
+use kit_system::machine::{REVISION, TICKET};
 use kit_system::{AnyError, PathError, atomic_file};
 use rustix::process::{FlockType, fcntl_getlk};
 use thiserror::Error;
@@ -309,6 +309,7 @@ impl Installation<'_> {
             maintenance::SCRIPT,
             super::ingress::PENDING,
             crate::effects::REACHED_PORTS,
+            TICKET,
             REVISION,
             secrets::OF_CLUSTER,
             secrets::IN_SWARM,

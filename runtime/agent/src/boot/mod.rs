@@ -1,6 +1,7 @@
 //! Boot of a machine: mounts and checks its volume, starts Docker, joins the Swarm, and starts the
 //! controller. Repeating it changes nothing.
 
+mod creation;
 pub(crate) mod disk;
 mod engine_config;
 mod engine_startup;
@@ -348,6 +349,7 @@ impl Machine<'_> {
             let accepted = Installation { paths: self.paths }.accept_other_node();
             accepted.with_kind(ErrorKind::EngineNotStarted)?;
         }
+        let mut downloads = self.serve_program();
         self.engine_runs = self.engine_is_ours().await?;
         self.force_new_cluster &= !self.engine_runs || !self.has_leader().await;
         let entry = self.prepare_volume().await?;
@@ -402,6 +404,11 @@ impl Machine<'_> {
         drop(no_containers);
         self.resize_ingress().await?;
         self.share_secrets().await?;
+        // The controller needs the port.
+        downloads.shutdown().await;
+        if entry == SwarmEntry::Join {
+            self.await_ticket().await?;
+        }
         if self.document.manager {
             self.keep_running(
                 controller(&self.paths.program),
@@ -450,8 +457,12 @@ impl Machine<'_> {
     }
 
     /// Returns the join requests of this machine. None if it has no join ticket.
-    fn join_attempts(&self) -> Result<Option<JoinAttempts>, BootError> {
-        JoinAttempts::of(&self.document, &self.paths.document)
+    async fn join_attempts(&self) -> Result<Option<JoinAttempts>, BootError> {
+        let document = BootDocument {
+            join: self.fetch_ticket().await?,
+            ..self.document.clone()
+        };
+        JoinAttempts::of(&document, &self.paths.document)
     }
 
     /// True on a host that Kit did not create.
@@ -606,7 +617,7 @@ impl Machine<'_> {
     /// prove its identity, and reports nothing.
     async fn send_report(&mut self, found: BootReport) {
         self.has_reported = true;
-        let is_reported = match self.join_attempts() {
+        let is_reported = match self.join_attempts().await {
             Ok(Some(join_attempts)) => timeout(REPORT_TIMEOUT, join_attempts.send_report(&found))
                 .await
                 .unwrap_or(false),
@@ -631,7 +642,7 @@ impl Machine<'_> {
         if self.is_host() {
             return;
         }
-        let Ok(Some(managers)) = self.join_attempts() else {
+        let Ok(Some(managers)) = self.join_attempts().await else {
             return;
         };
         let generation = self.document.generation;
@@ -758,7 +769,7 @@ impl Machine<'_> {
                 (Some(node), None, RETURN_TIMEOUT)
             }
             SwarmEntry::Init => (None, None, RETURN_TIMEOUT),
-            SwarmEntry::Join => (None, self.join_attempts()?, JOIN_TIMEOUT),
+            SwarmEntry::Join => (None, self.join_attempts().await?, JOIN_TIMEOUT),
             SwarmEntry::NoSwarm => return Ok(()),
         };
         let begun = Instant::now();

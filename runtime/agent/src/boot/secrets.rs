@@ -79,7 +79,8 @@ impl Machine<'_> {
         } else {
             None
         };
-        let mut join_attempts = self.join_attempts()?;
+        self.await_ticket().await?;
+        let mut join_attempts = self.join_attempts().await?;
         let begun = Instant::now();
         let time_limit = if copy.is_some() {
             COPY_AFTER

@@ -648,6 +648,7 @@ mod tests {
             restores: false,
             docker_version: None,
             docker_source: None,
+            creation: None,
             health: false,
             join: Some(Box::new(JoinCredentials {
                 host_name: None,

@@ -380,6 +380,7 @@ fn create_machine(authority: Authority) -> Call {
         docker_source: None,
         health: false,
         join: None,
+        creation: None,
     };
     let instance = kit_graph::Instance {
         kind: "sim.Machine".to_owned(),

@@ -12,6 +12,7 @@ mod peer_events;
 mod refusals;
 mod stop_turns;
 mod transfers;
+mod vouchers;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +36,6 @@ use kit_planner::TicketRejected;
 use kit_swarm::{EngineError, ManagerEngine};
 use kit_system::event_log::{EventLog, EventRecord, EventSink, report};
 use kit_system::machine::{ENGINE_STATE, MONITOR_FILE};
-use kit_system::own_program::{OWN_PROGRAM, own_sha256};
 use kit_system::{OperatorError, codes, own_address};
 use listed_nodes::ListedNodes;
 use parking_lot::Mutex;
@@ -277,6 +277,10 @@ impl JoinHandler for JoinQueue {
         if let Some(after) = request.events_after {
             return self.service.answer_peer(&request, after, from).await;
         }
+        if let Some(step) = request.voucher {
+            let answer = self.service.answer_voucher(&request, step, from).await;
+            return answer.unwrap_or_else(worker::not_known);
+        }
         // In the queue, it would keep its place until the next batch.
         if self.service.key.initialized() && !self.has_valid_ticket(&request) {
             return self
@@ -377,9 +381,7 @@ impl JoinHandler for JoinQueue {
     }
 
     fn program(&self, sha256: &str) -> Option<PathBuf> {
-        own_sha256()
-            .is_ok_and(|own| own == sha256)
-            .then(|| OWN_PROGRAM.into())
+        kit_join::own_program(sha256)
     }
 }
 

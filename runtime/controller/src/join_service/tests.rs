@@ -12,11 +12,11 @@ use kit_graph::{
 };
 use kit_model::{
     Admission, Attachment, Availability, BootDocument, BootInstant, BootReport, Call, Claim,
-    ClusterClaim, ClusterState, ClusterUid, CommitResult, EffectError, Generation, Host, HostState,
-    Inventory, LeaderDetector, Leadership, Machine, MachineState, Node, NodeState, Nonce, Now,
-    Operation, Outcome, OwnershipTags, Provider, ProviderError, RevisionId, StateStore,
-    StateVersion, StoreError, SwarmControl, SwarmPin, SwarmView, Ticket, Timestamp, Token,
-    Versioned, Volume, VolumeId, VolumeState, millis,
+    ClusterClaim, ClusterState, ClusterUid, CommitResult, CreationKey, CreationSecret, EffectError,
+    Generation, Host, HostState, Inventory, LeaderDetector, Leadership, Machine, MachineState,
+    Node, NodeState, Nonce, Now, Operation, Outcome, OwnershipTags, Provider, ProviderError,
+    RevisionId, StateStore, StateVersion, StoreError, SwarmControl, SwarmPin, SwarmView, Ticket,
+    Timestamp, Token, Versioned, Volume, VolumeId, VolumeState, VoucherStep, millis,
 };
 use kit_system::clock::Clock;
 use tokio::task::JoinHandle;
@@ -404,6 +404,7 @@ impl TestService {
             docker_source: None,
             health: false,
             join: None,
+            creation: Some(CreationSecret::Key(CreationKey::new([7; 32]))),
         };
         let service = Arc::new(JoinService {
             transfers: Default::default(),
@@ -1127,4 +1128,48 @@ async fn only_a_listed_node_gets_the_keys_of_the_operators() {
     test.world.nodes.lock().unwrap().nodes.clear();
     test.service.nodes.refresh(&*test.world).await;
     assert_eq!(gets_keys().await, None, "it was removed");
+}
+
+#[tokio::test]
+async fn voucher_gets_only_its_own_first_ticket_and_only_in_time() {
+    let service = TestService::begin().await;
+    let plain = request_of(0, "workers.1", ("workers.1", 0), 1);
+    let with = |key, address: &str, proven| {
+        let mut request = plain.clone();
+        request.ticket = CreationKey::new([key; 32])
+            .voucher(&UID.into(), &address.into())
+            .proof(proven);
+        request.voucher = Some(VoucherStep::Ticket);
+        request
+    };
+    let mut right = with(7, "workers.1", VoucherStep::Ticket);
+    right.generation = Generation(4);
+    assert_eq!(service.refused(7, &right).await.0, "not-intended");
+
+    service
+        .journal(|state| {
+            state
+                .operations
+                .values_mut()
+                .for_each(|it| it.generation = Generation(0))
+        })
+        .await;
+    assert_eq!(
+        service.ask(7, &right).await,
+        Answer::Ticket(plain.ticket.clone())
+    );
+    for wrong in [
+        with(8, "workers.1", VoucherStep::Ticket),
+        with(7, "workers.2", VoucherStep::Ticket),
+        with(7, "workers.1", VoucherStep::Pin),
+    ] {
+        assert_eq!(service.refused(7, &wrong).await.0, "wrong-ticket");
+    }
+
+    service.world.inventory.lock().unwrap().machines[1]
+        .ownership
+        .generation = Generation(0);
+    assert_eq!(service.refused(7, &plain).await.0, "not-formed");
+    service.world.wall.store(16 * 60_000, Ordering::SeqCst);
+    assert_eq!(service.refused(7, &right).await.0, "too-late");
 }

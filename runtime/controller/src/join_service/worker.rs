@@ -165,7 +165,7 @@ impl JoinService {
     }
 
     /// Returns the policy with the lifetime of tickets that the committed revision needs.
-    fn ticket_policy(&self) -> Policy {
+    pub(super) fn ticket_policy(&self) -> Policy {
         Policy {
             ticket_lifetime: self.spec().ticket_lifetime(self.policy.ticket_lifetime),
             ..self.policy.clone()
@@ -675,7 +675,7 @@ fn describe(report: &BootReport) -> (Level, &'static str, String) {
 }
 
 /// Returns the answer after a temporary error.
-fn not_known(why: impl ToString) -> Answer {
+pub(super) fn not_known(why: impl ToString) -> Answer {
     Answer::try_again("not-known", why)
 }
 

@@ -56,9 +56,18 @@ impl<'a> Driver<'a> {
     /// # Errors
     /// If a problem has lasted for [`PATIENCE`], and those of [`Operator::check_launches`].
     pub(crate) async fn watch_boots(&mut self, inventory: &Inventory) -> Result<Option<String>> {
+        self.watch_boots_of(self.spec.managers(), inventory).await
+    }
+
+    /// The same for only some managers.
+    pub(crate) async fn watch_boots_of(
+        &mut self,
+        managers: &[Address],
+        inventory: &Inventory,
+    ) -> Result<Option<String>> {
         self.operator
             .check_launches(inventory, &mut self.boots.terminations, self.progress)?;
-        let members = self.spec.managers().iter();
+        let members = managers.iter();
         let machines = members.flat_map(|address| inventory.machines_of(address));
         let mut first_problem = None;
         for machine in machines.filter(|machine| machine.state == MachineState::Running) {

@@ -1,14 +1,14 @@
 //! Creation of a cluster.
 //!
-//! The operator creates the cluster's claim, the declared resources, the managers' volumes and the
-//! first manager. Once that has initialized the Swarm, the controllers create everything else.
+//! The operator creates the cluster's claim, the declared resources, the volumes and the first
+//! machines. Once the first manager has initialized the Swarm, the controllers do everything else.
 
 use std::fs;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, CallError, ClusterClaim, ClusterUid, Condition, ErrorClass, Generation,
-    Inventory, Kitc, Plan, RevisionId, Spec, Step, Token,
+    Action, Address, CallError, ClusterClaim, ClusterUid, Condition, CreationKey, ErrorClass,
+    Generation, Inventory, Kitc, Plan, RevisionId, Spec, Step, Token,
 };
 use kit_provider::Revision;
 use kit_provider::user_data::UserDataError;
@@ -62,14 +62,18 @@ impl Operator {
         let (uid, spec) = (self.claim().await?.uid, &*revision.spec);
         let mut driver = Driver::new(self, &uid, spec, timeout, progress);
         let mut waits_for = String::new();
-        let (mut is_prepared, mut created_first_manager) = (false, false);
+        let (mut key, mut created_first_manager, begun) = (None, false, Instant::now());
+        // The other managers get `kitc` from the first one, and report to it.
+        let first_manager = spec.managers().get(..1).unwrap_or_default();
         let (mut boot_error, mut next_boot_check) = (None, Instant::now() + BOOT_CHECK_EVERY);
         loop {
             match driver.list().await {
                 // Checked before each request: once the Swarm is initialized, the operator creates
                 // nothing more.
                 Ok(inventory) if kit_planner::is_formed(&inventory) => {
-                    if is_prepared
+                    // A key that stays is worthless once the first machines have joined.
+                    let _ = atomic_file::remove(&self.directory().join(CREATION_KEY));
+                    if key.is_some()
                         && !spec.fingerprints.is_empty()
                         && let Some(store) = self.provider().secret_store()
                     {
@@ -80,13 +84,13 @@ impl Operator {
                     return Ok(created_first_manager);
                 }
                 Ok(inventory) => {
-                    if let (false, Some(seed)) = (is_prepared, spec.seed()) {
+                    if let (None, Some(seed)) = (&key, spec.seed()) {
                         self.prepare_first_manager(&seed.address, revision).await?;
-                        is_prepared = true;
+                        key = Some(self.creation_key()?);
                     }
-                    let plan = driver.plan_bootstrap(&inventory);
-                    if let Some((step, result)) = driver.send_first(&plan).await? {
-                        created_first_manager |= matches!(step.action, Action::CreateMachine(_));
+                    let plan = driver.plan_bootstrap(&inventory, key.as_ref());
+                    if let Some(result) = driver.send_next(&plan, begun).await? {
+                        created_first_manager |= plan.steps.iter().any(creates_first_manager);
                         waits_for = result;
                         // The next step follows at once. The same one is repeated only after a
                         // pause, because listings may lag.
@@ -95,9 +99,10 @@ impl Operator {
                         }
                     } else if plan.steps.is_empty() {
                         if self.route() == Route::ProviderOnly {
-                            boot_error = driver.watch_boots(&inventory).await?;
+                            boot_error = driver.watch_boots_of(first_manager, &inventory).await?;
                         } else if driver.supplies_through_api()
-                            && let Some(problem) = driver.watch_boots(&inventory).await?
+                            && let Some(problem) =
+                                driver.watch_boots_of(first_manager, &inventory).await?
                         {
                             boot_error = Some(problem);
                         } else if Instant::now() >= next_boot_check && !self.has_hosts() {
@@ -215,6 +220,26 @@ impl Operator {
         }
     }
 
+    /// Returns the key for the first manager. A repeated or concurrent command in the same directory
+    /// gets the same one, and so sends the same requests.
+    fn creation_key(&self) -> Result<CreationKey> {
+        const MAX_BYTES: usize = 128;
+        let random = kit_system::random::bytes().context(
+            codes::STATE_UNREADABLE,
+            "cannot read a random key from the kernel",
+        )?;
+        let (new, path) = (
+            CreationKey::new(random),
+            self.directory().join(CREATION_KEY),
+        );
+        let stored = private_directory::create(self.directory()).and_then(|()| {
+            atomic_file::create_private(&path, &serde_json::to_vec(&new)?)?;
+            atomic_file::read_json(&path, MAX_BYTES)
+        });
+        // Without the file, a repeated command leaves the remaining machines to the leader.
+        Ok(stored.ok().flatten().unwrap_or(new))
+    }
+
     /// Asks the running machine of the first manager for the error of its boot, which it has no
     /// leader to report to, or else for that of its controller.
     async fn first_manager_error(&self, spec: &Spec, plan: &Plan) -> Option<String> {
@@ -257,20 +282,28 @@ impl Operator {
 
 /// Returns the targets of a cluster without a Swarm.
 fn first_targets(spec: &Spec, inventory: &Inventory) -> Vec<TargetProgress> {
-    let work = inventory.busy.values().next().map(ToString::to_string);
     let target = |address: Address| {
         let is_first = spec.seed().is_some_and(|seed| seed.address == address);
+        let machine = inventory.live_machines_of(&address).next();
+        let work = machine
+            .and_then(|it| inventory.busy.get(&it.id))
+            .map(ToString::to_string);
+        let is_starting = is_first || machine.is_some();
         let waits_for = match inventory.resource(&address) {
             Some(resource) if resource.ready => None,
             _ if is_first => Some(work.as_deref().unwrap_or("it initializes the Swarm")),
+            _ if is_starting => Some(
+                work.as_deref()
+                    .unwrap_or("it starts, and then joins the Swarm"),
+            ),
             _ if spec.contains(&address) => Some("waits for the first manager"),
             _ => Some("is being created"),
         };
         TargetProgress {
             waits_for: waits_for.map(str::to_owned),
-            is_queued: !is_first,
+            is_queued: !is_starting,
             is_machine: spec.contains(&address),
-            step: is_first.then_some("starting"),
+            step: is_starting.then_some("starting"),
             address,
         }
     };
@@ -278,8 +311,8 @@ fn first_targets(spec: &Spec, inventory: &Inventory) -> Vec<TargetProgress> {
 }
 
 impl Driver<'_> {
-    fn plan_bootstrap(&mut self, inventory: &Inventory) -> Plan {
-        let mut plan = self.planner(inventory).bootstrap();
+    fn plan_bootstrap(&mut self, inventory: &Inventory, key: Option<&CreationKey>) -> Plan {
+        let mut plan = self.planner(inventory).bootstrap(key);
         // The operator may have corrected the file since an earlier attempt, such as the addresses
         // in a firewall.
         let mut changes =
@@ -289,25 +322,46 @@ impl Driver<'_> {
         plan
     }
 
-    /// Sends the first step that was not sent shortly before, and pauses if it fails. Returns it
-    /// with its description.
-    async fn send_first<'p>(&mut self, plan: &'p Plan) -> Result<Option<(&'p Step, String)>> {
-        let (provider, accepted) = (self.operator.provider(), self.done.len());
-        let is_final = |error: &CallError| {
-            matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
-                || provider.remedy(&error.code).is_some()
+    /// Sends the step of one resource, or else all other steps at once, and pauses if they fail.
+    /// Returns the description of one. None if all were sent shortly before.
+    async fn send_next(&mut self, plan: &Plan, begun: Instant) -> Result<Option<String>> {
+        let (operator, spec, accepted) = (self.operator, self.spec, self.done.len());
+        let is_final = |step: &Step, error: &CallError| {
+            let is_first = spec.seed().is_some_and(|seed| seed.address == step.address);
+            match (&step.action, error.class) {
+                // The leader repeats the request, and a corrected file can then be committed.
+                (Action::CreateMachine(_) | Action::AttachVolume { .. }, _) if !is_first => false,
+                // Another operator may have been faster, which a listing shows in this time.
+                (Action::CreateMachine(_), ErrorClass::Conflict) => {
+                    begun.elapsed() > operator.policy().absence_interval
+                }
+                (_, ErrorClass::Fatal | ErrorClass::Conflict) => true,
+                _ => operator.provider().remedy(&error.code).is_some(),
+            }
         };
-        for step in &plan.steps {
-            if let Some(result) = self.send(step, is_final).await? {
+        // A provider may need the network to find the place of a volume.
+        let is_resource = |step: &Step| matches!(step.action, Action::CreateResource { .. });
+        for steps in plan
+            .steps
+            .chunk_by(|one, next| !is_resource(one) && !is_resource(next))
+        {
+            if let Some(result) = self.send_together(steps, is_final).await? {
                 if self.done.len() == accepted {
                     self.poller.wait().await;
                 }
-                return Ok(Some((step, result)));
+                return Ok(Some(result));
             }
         }
         Ok(None)
     }
 }
+
+fn creates_first_manager(step: &Step) -> bool {
+    matches!(&step.action, Action::CreateMachine(request) if request.boot.seed)
+}
+
+/// File in a cluster's directory with the key of its first manager, until the Swarm is initialized.
+const CREATION_KEY: &str = "creation-key";
 
 /// File in a cluster's directory with the revisions that this computer has given to a first
 /// manager, one a line.

@@ -73,6 +73,9 @@ pub enum TicketRejected {
     /// The machine is not listed yet.
     #[display("the provider does not list its machine yet")]
     NoMachine,
+    /// No volume has the tag of a formed cluster yet.
+    #[display("the first manager has not finished initializing the Swarm")]
+    NotFormed,
     /// Too many machines are joining.
     #[display("too many machines are joining the Swarm")]
     TooMany,
@@ -136,6 +139,11 @@ fn may_join(
     }
     if machine.ownership.uid != state.uid {
         return Err(TicketRejected::NotIntended);
+    }
+    // Nothing restores the quorum of a cluster that is not formed. Only the operator's machines
+    // exist that early.
+    if generation == Generation(0) && !crate::is_formed(inventory) {
+        return Err(TicketRejected::NotFormed);
     }
     // A second voter at one address would be a stale voter.
     let has_voter = nodes.nodes_of(address).any(|node| node.manager.is_some());

@@ -69,7 +69,7 @@ impl OperatorPlanner<'_> {
     }
 
     fn restore_step(&mut self, member: &MemberSpec, generation: Generation) -> NextStep {
-        if let Some(step) = self.volume_step(member, generation)? {
+        if let Some(step) = self.volume_step(&member.address, generation)? {
             return Ok(Some(step));
         }
         let (address, swarm) = (&member.address, SwarmView::default());

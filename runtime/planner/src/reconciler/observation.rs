@@ -9,6 +9,7 @@ use kit_model::{
     SwarmView, Versioned, Workload,
 };
 
+use crate::enrollment::first_machines::adopt_first_machines;
 use crate::observation::identity::identify_observed;
 use crate::observation::members::{ObservedMember, ObservedState};
 use crate::operator::is_formed;
@@ -244,11 +245,7 @@ impl Reconciler {
             return Err(Condition::RevisionUnreadable { why });
         }
         if self.load_missing(now, out) {
-            let unloadable = self
-                .unloadable
-                .as_ref()
-                .map(|(revision, why, _)| format!("{revision}: {why}"));
-            return unloadable.map_or(Ok(()), |why| Err(Condition::RevisionUnreadable { why }));
+            return self.check_loadable();
         }
         let fresh_from = self.check_previous_lease(&state.value, now)?;
         let (Some(inventory), Some(swarm)) = (&seen.inventory, &seen.swarm) else {
@@ -425,8 +422,17 @@ impl Reconciler {
         ) else {
             return Err(Condition::NotFormed);
         };
+        let mut state = Box::new(ClusterState::first(uid, revision.clone()));
+        // Its token tells whether an operator may have requested the other machines.
+        let own = inventory.live_machines_of(&self.identity.member).next();
+        if own.ok_or(Condition::NotFormed)?.ownership.token.is_marked() {
+            let Some(spec) = self.specs.get(&revision) else {
+                self.load(&[revision], now, out);
+                return self.check_loadable();
+            };
+            adopt_first_machines(&mut state, spec, now.wall);
+        }
         let effect = self.pending(now);
-        let state = Box::new(ClusterState::first(uid, revision.clone()));
         out.push(Effect::CreateState {
             id: effect.id,
             cluster_state: state.clone(),
@@ -459,14 +465,34 @@ impl Reconciler {
         self.loaded_for = missing.is_empty().then_some(seen.state.version);
         self.unloadable
             .take_if(|(revision, ..)| !missing.contains(revision));
+        self.load(&missing, now, out);
+        !missing.is_empty()
+    }
+
+    /// Fails if the last attempt to load a needed revision has failed.
+    fn check_loadable(&self) -> Result<(), Condition> {
+        match &self.unloadable {
+            Some((revision, why, _)) => Err(Condition::RevisionUnreadable {
+                why: format!("{revision}: {why}"),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    fn load<'r>(
+        &mut self,
+        missing: impl IntoIterator<Item = &'r RevisionId>,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) {
         if self
             .unloadable
             .as_ref()
             .is_some_and(|(_, _, retry_at)| now.boot < *retry_at)
         {
-            return true;
+            return;
         }
-        for revision in missing.iter().take(MAX_LOADS) {
+        for revision in missing.into_iter().take(MAX_LOADS) {
             if !self.loading.values().any(|loading| loading == revision) {
                 let id = self.effect_id();
                 self.loading.insert(id, revision.clone());
@@ -476,7 +502,6 @@ impl Reconciler {
                 });
             }
         }
-        !missing.is_empty()
     }
 
     pub(super) fn on_revision(

@@ -1,13 +1,14 @@
 //! The part of a cluster's creation and recovery that no manager can do.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use async_trait::async_trait;
 use kit_graph::{SecretText, Secrets, Value};
 use kit_model::{BootDocument, MachineRequest, ProviderError, StepLog};
-use kit_system::machine_program::MachineProgram;
+use kit_system::machine_program::{Architecture, MachineProgram};
 use kit_system::{OperatorError, ResultExt as _, codes};
 
+use super::machines::program_url;
 use super::provider::read;
 use super::{CloudError, CloudProvider};
 use crate::user_data::{Program, UserData, UserDataError};
@@ -24,6 +25,31 @@ impl CloudProvider {
     pub(super) fn revision_for(&self, boot: &BootDocument) -> Option<Arc<[u8]>> {
         let first = self.first_revision.lock().clone()?;
         (boot.seed && first.spec.revision == boot.revision).then_some(first.bytes)
+    }
+
+    /// Returns the URLs at which the first manager may serve its `kitc` to a machine that boots
+    /// next to it. The architecture of that manager is not known yet, so each program has one.
+    pub(super) fn first_manager_urls(&self, boot: &BootDocument) -> Vec<String> {
+        let first = self.first_revision.lock().clone();
+        let seed = first.as_ref().and_then(|first| first.spec.seed());
+        let (Some(seed), Some(&ip), Some(_)) = (seed, boot.manager_ips.first(), boot.voucher())
+        else {
+            return Vec::new();
+        };
+        if let Ok(Some(program)) = Program::of(&seed.machine) {
+            return vec![program_url(ip, program.sha256())];
+        }
+        static PROGRAMS: LazyLock<Vec<MachineProgram>> = LazyLock::new(|| {
+            let architectures = ["amd64", "arm64"].map(Architecture::from_name);
+            architectures
+                .iter()
+                .flat_map(MachineProgram::find)
+                .collect()
+        });
+        PROGRAMS
+            .iter()
+            .map(|program| program_url(ip, program.sha256()))
+            .collect()
     }
 
     pub(super) fn secrets(&self) -> Option<Secrets> {

@@ -10,7 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use kit_graph::{Script, SecretText, Value};
 use kit_model::{
-    Authority, BootDisk, BootDocument, ClusterUid, ErrorClass, MachineId, MachineRequest,
+    Authority, BootDisk, BootDocument, ClusterUid, Epoch, ErrorClass, MachineId, MachineRequest,
     MachineState, OwnershipTags,
 };
 use kit_system::machine::{ENGINE_STATE, JOIN_PORT, PROGRAM_PATH};
@@ -94,6 +94,14 @@ impl CloudProvider {
         request: &MachineRequest,
         authority: Authority,
     ) -> CloudResult {
+        // The claim is the write that begins generation 0. Its writer need not wait for the earlier
+        // requests of another process.
+        let authority = match authority {
+            Authority::Operator if self.own_claim.lock().as_ref() == Some(uid) => {
+                Authority::Lease(Epoch(0))
+            }
+            other => other,
+        };
         // Most scripts have no runtime field, and a thousand launches need no listing then.
         let setup = match resolved_setup(request, &[]) {
             Err(_) => resolved_setup(request, &self.resources(uid).await?)?,
@@ -266,15 +274,12 @@ impl CloudProvider {
 
     /// Returns the URLs at which the other managers serve the `kitc` of this one.
     fn program_urls(&self, boot: &BootDocument, ip: Option<IpAddr>) -> Vec<String> {
-        let sha256 = self.is_on_manager.then(own_sha256).and_then(Result::ok);
+        if !self.is_on_manager {
+            return self.first_manager_urls(boot);
+        }
+        let sha256 = own_sha256().ok();
         let managers = boot.manager_ips.iter().filter(|other| Some(**other) != ip);
-        let url = |manager: &IpAddr| {
-            Some(format!(
-                "http://{}{PROGRAM_PATH}{}",
-                SocketAddr::new(*manager, JOIN_PORT),
-                sha256?
-            ))
-        };
+        let url = |manager: &IpAddr| Some(program_url(*manager, sha256?));
         managers.filter_map(url).collect()
     }
 
@@ -446,6 +451,13 @@ impl Creation<'_> {
             })
         })
     }
+}
+
+pub(super) fn program_url(manager: IpAddr, sha256: &str) -> String {
+    format!(
+        "http://{}{PROGRAM_PATH}{sha256}",
+        SocketAddr::new(manager, JOIN_PORT)
+    )
 }
 
 fn program_of(request: &MachineRequest) -> CloudResult<Option<Program>> {

@@ -36,6 +36,8 @@ pub struct CloudProvider {
     pub(super) first_revision: Mutex<Option<Revision>>,
     /// All secrets of a new cluster. None if it has none.
     pub(super) secrets: Mutex<Option<Secrets>>,
+    /// The ID with which this process has tried to claim the name.
+    pub(super) own_claim: Mutex<Option<ClusterUid>>,
     pub(super) reserved_ips: ReservedIps,
     pub(super) shutdowns: Mutex<Shutdowns>,
 }
@@ -66,6 +68,7 @@ impl CloudProvider {
             is_on_manager,
             first_revision: Mutex::default(),
             secrets: Mutex::default(),
+            own_claim: Mutex::default(),
             reserved_ips: ReservedIps::default(),
             shutdowns: Mutex::default(),
         }
@@ -268,6 +271,7 @@ impl Provider for CloudProvider {
         uid: ClusterUid,
     ) -> Result<ClusterClaim, ProviderError> {
         let claim = labels::of_claim(cluster, &uid);
+        *self.own_claim.lock() = Some(uid);
         let claim = labels::encode(claim, self.cloud.max_label_length());
         // The loser of a race may get any error, so only the next read shows the result.
         let result = as_operator(change(

@@ -164,6 +164,7 @@ mod tests {
             docker_source: None,
             health: false,
             join: None,
+            creation: None,
         };
         let directory = tempfile::tempdir().unwrap();
         // Larger than the buffer, and not a multiple of the block size.

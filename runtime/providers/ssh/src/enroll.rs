@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use futures_util::future::{join_all, try_join_all};
 use kit_graph::{Secrets, Value};
-use kit_model::{Address, ClusterUid, Generation, HostProblem, Spec, StepLog, Token};
+use kit_model::{Address, ClusterUid, Generation, Spec, StepLog, Token};
 use kit_system::process::{RootCommand, is_plain};
 use kit_system::random::random_uid;
 
@@ -351,15 +351,9 @@ impl SshProvider {
         if !changed.is_empty() {
             self.check_logins(&list, &reports, &changed).await?;
         }
-        match takeover {
-            Some(swarm) => {
-                self.adopt_managers(spec, &list.uid, &swarm, &new, step)
-                    .await?
-            }
-            None => {
-                self.stop_failed_first_manager(spec, &list, &reports)
-                    .await?
-            }
+        if let Some(swarm) = takeover {
+            self.adopt_managers(spec, &list.uid, &swarm, &new, step)
+                .await?;
         }
         Ok(new
             .into_values()
@@ -519,28 +513,6 @@ impl SshProvider {
                 Change::CreateMachine(Box::new(self.new_machine(&request))),
             )
             .await?;
-        }
-        Ok(())
-    }
-
-    /// Stops a first manager whose boot fails with a configuration that the file no longer has. No
-    /// controller would replace it.
-    async fn stop_failed_first_manager(
-        &self,
-        spec: &Spec,
-        list: &HostList,
-        reports: &Reports,
-    ) -> Result<(), HostError> {
-        if !is_formed(list, reports)
-            && let Some(seed) = spec.seed()
-            && let Some(ip) = seed.ip
-            && let Some(report) = own_report(list, ip, reports)
-            && let Some(machine) = report.record.live_machine()
-            && machine.content != seed.content
-            && let Some(HostProblem::BootFailed(_)) = report.problem
-        {
-            self.change_host(ip, &list.uid, Change::Terminate(machine.id(ip)))
-                .await?;
         }
         Ok(())
     }

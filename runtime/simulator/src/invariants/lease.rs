@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Approval, Authority, ClusterState, Epoch, LeaseHolder, LeaseState, MachineId,
-    MachineRequest, NodeRole, Timestamp, Token,
+    Action, Address, Approval, Authority, BootDocument, ClusterState, Epoch, LeaseHolder,
+    LeaseState, MachineId, MachineRequest, NodeRole, Timestamp, Token,
 };
 
 use super::quorum::disruption;
@@ -214,6 +214,7 @@ fn in_outage(input: &CheckInput<'_>, address: &Address, machine: &MachineId) -> 
 }
 
 pub(super) fn i11(input: &CheckInput<'_>) -> CheckResult {
+    first_machines_are_adopted(input)?;
     let Event::Sending(sent) = input.event else {
         return Ok(());
     };
@@ -226,6 +227,40 @@ pub(super) fn i11(input: &CheckInput<'_>) -> CheckResult {
     };
     let (verb, address) = (sent.call.action.verb(), &sent.call.address);
     result.map_err(|why| breach!("\"{verb}\" for {address} was sent in epoch {epoch}, which {why}"))
+}
+
+/// Checks that the first cluster state has an operation for each machine that an operator requests
+/// next to the first manager, before or after that commit.
+fn first_machines_are_adopted(input: &CheckInput<'_>) -> CheckResult {
+    let history = input.history;
+    let check = |state: &ClusterState, address: &Address| {
+        let seed = history
+            .specs
+            .get(&state.revision)
+            .and_then(|spec| spec.seed());
+        let is_adopted = state
+            .intent(address)
+            .is_some_and(|intent| intent.generation.0 == 0);
+        match is_adopted || seed.is_some_and(|seed| seed.address == *address) {
+            true => Ok(()),
+            false => Err(breach!(
+                "an operator creates {address}, and the first cluster state has no operation for it"
+            )),
+        }
+    };
+    match (input.event, history.epochs.get(&Epoch(0))) {
+        (Event::Committed { old: None, new }, _) => history
+            .created
+            .iter()
+            .try_for_each(|address| check(new, address)),
+        (Event::Sending(sent), Some(first))
+            if sent.by == Actor::Operator(Purpose::Bootstrap)
+                && matches!(sent.call.action, Action::CreateMachine(_)) =>
+        {
+            check(&first.state, &sent.call.address)
+        }
+        _ => Ok(()),
+    }
 }
 
 fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) -> CheckResult {
@@ -320,6 +355,11 @@ pub(crate) fn token_of(action: &Action) -> Option<(&Token, String)> {
                 boot,
                 ..
             } = &**request;
+            // The leader repeats an operator's request with a ticket instead of the voucher.
+            let boot = &BootDocument {
+                creation: None,
+                ..boot.clone()
+            };
             let hash = MachineRequest::hash_of(address, *generation, content, *ip, boot);
             Some((&request.token, format!("machine {address} {hash}")))
         }

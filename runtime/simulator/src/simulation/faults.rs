@@ -181,6 +181,14 @@ impl Simulation {
             FaultKind::Reboot => self.operator.changes.push_back(Change::Reboot),
             FaultKind::Load => self.change_load(1),
             FaultKind::BackUp => self.back_up_rows(),
+            kind if kind.hits_creation() && self.operator.is_formed => {
+                return self.log_missed(
+                    fault,
+                    "the cluster exists already; use a time such as boot+5s",
+                );
+            }
+            FaultKind::KillApply => self.kill_apply(fault.duration),
+            FaultKind::SecondApply | FaultKind::OtherApply => self.start_apply(fault.kind),
             FaultKind::DeployData => self.deploy(&stack_with_data()),
             FaultKind::Deploy => self.deploy(&sample_stack(self.cluster.managers())),
             FaultKind::RotateCa if self.may_rotate_ca() => self.inject(&CloudFault::RotateCa),

@@ -1,5 +1,7 @@
 //! The operator: creates the cluster, commits changes, and does what Kit leaves to a person.
 
+mod creation;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +9,8 @@ use std::time::Duration;
 use kit_model::{
     Action, Address, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState,
     CommitResult, Condition, Consent, Inventory, Kitc, Leadership, MEMBER_LABEL, MachineState,
-    MoveObstacle, Node, NodeId, NodeState, Now, Outcome, Plan, SnapshotId, Spec, Versioned,
+    MoveObstacle, Node, NodeId, NodeState, Now, Outcome, Plan, SnapshotId, Spec, Timestamp,
+    Versioned,
 };
 use kit_planner::{
     OperatorPlanner, Resume, RetryTracker, Specs, commit_revision, order, pause, resume,
@@ -97,7 +100,11 @@ pub(super) struct Operator {
     stopped_engine: Option<Address>,
     calls: u64,
     retries: RetryTracker,
-    is_formed: bool,
+    /// Further commands that create the cluster at the same time.
+    other_applies: Vec<creation::Apply>,
+    /// Time at which the operator repeats the command that was killed.
+    applies_again_at: Timestamp,
+    pub(super) is_formed: bool,
     requests_in_flight: usize,
 }
 
@@ -164,37 +171,6 @@ impl Simulation {
         self.check_as_operator(if is_busy { COMMIT_EVERY } else { pause });
     }
 
-    /// Continues `kitc apply` for a new cluster.
-    fn create_cluster(&mut self) {
-        let cluster = self.cluster.spec().cluster.clone();
-        if self.cloud.cluster_claim(&cluster).is_none() {
-            self.cloud.claim_cluster(&cluster, self.uid.clone());
-            self.log(
-                TimelineActor::Operator,
-                "claim",
-                None,
-                format!("claims the cluster name {cluster}"),
-            );
-        }
-        let Some(inventory) = self.list_as_operator() else {
-            return;
-        };
-        if inventory.complete && kit_planner::is_formed(&inventory) {
-            self.operator.is_formed = true;
-            return self.log(
-                TimelineActor::Operator,
-                "formed",
-                None,
-                "the Swarm leader continues",
-            );
-        }
-        if self.operator.requests_in_flight == 0 {
-            let spec = Arc::clone(self.cluster.spec());
-            let plan = self.planner(&spec, &inventory).bootstrap();
-            self.send_as_operator(plan, &inventory, Purpose::Bootstrap);
-        }
-    }
-
     fn planner<'a>(&'a mut self, spec: &'a Spec, inventory: &'a Inventory) -> OperatorPlanner<'a> {
         OperatorPlanner {
             now: self.operator_now(),
@@ -230,6 +206,9 @@ impl Simulation {
                 continue;
             }
             arrival += self.random.latency(CALL_LATENCY);
+            if matches!(purpose, Purpose::Bootstrap) && !self.apply_sends(&step.address, arrival) {
+                break;
+            }
             self.operator.calls += 1;
             self.log(
                 TimelineActor::Operator,
@@ -261,7 +240,7 @@ impl Simulation {
         self.operator.requests_in_flight = self.operator.requests_in_flight.saturating_sub(1);
         let now = self.operator_now();
         self.operator
-            .retries
+            .retries_of(call.id)
             .answered(call, &outcome, now, &self.policy);
         if let Outcome::Refused(error) = outcome {
             let verb = call.action.verb_in(self.cluster.wording());

@@ -121,6 +121,7 @@ impl Managers {
             restores: false,
             docker_version: None,
             docker_source: None,
+            creation: None,
             health: false,
             join: Some(Box::new(JoinCredentials {
                 host_name: None,

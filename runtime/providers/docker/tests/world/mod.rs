@@ -204,6 +204,7 @@ impl World {
             docker_source: None,
             health: false,
             join: None,
+            creation: None,
         };
         let content = ContentHash::from("content");
         MachineRequest {

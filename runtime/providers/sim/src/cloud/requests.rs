@@ -144,7 +144,8 @@ impl SimCloud {
             Action::ChangeVolume { volume, .. } => self.volume_for(volume).map(drop),
             Action::MarkFormed { volume } => self
                 .volume_for(volume)
-                .map(|(_, volume)| volume.formed = true),
+                .map(|(_, volume)| volume.formed = true)
+                .inspect(|()| self.retry_first_joins()),
             Action::RetireVolume { volume } => self
                 .volume_for(volume)
                 .map(|(_, volume)| volume.retired = true),

@@ -29,6 +29,7 @@ impl SimCloud {
             home: machine.island,
             lost_at: self.now,
             next_version: 10,
+            waiting: std::mem::take(&mut self.swarm.waiting),
             ..Swarm::default()
         };
         for machine in self.machines.values_mut() {
@@ -127,9 +128,21 @@ impl SimCloud {
     }
 
     pub(crate) fn wait_to_join(&mut self, key: Key) {
+        self.swarm.waiting.insert(key);
         if self.swarm.uid.is_some() {
-            self.swarm.waiting.insert(key);
             self.schedule_with_jitter(self.settings.join_time, Timer::Join(key));
+        }
+    }
+
+    /// Lets the machines with a voucher try again, once the cluster is formed.
+    pub(crate) fn retry_first_joins(&mut self) {
+        let mut waiting = self
+            .swarm
+            .waiting
+            .iter()
+            .filter_map(|key| self.machines.get(key));
+        if waiting.any(|machine| machine.boot.voucher().is_some()) {
+            self.retry_joins();
         }
     }
 
@@ -140,7 +153,30 @@ impl SimCloud {
         }
     }
 
+    /// True if a machine has only a voucher, and the cluster is not formed yet, or no machine that
+    /// it reaches has the key.
+    fn lacks_ticket(&self, key: Key) -> bool {
+        let Some(machine) = self
+            .machines
+            .get(&key)
+            .filter(|it| it.boot.voucher().is_some())
+        else {
+            return false;
+        };
+        let boot = &machine.boot;
+        let mut keys = self
+            .machines
+            .values()
+            .filter(|other| other.engine_runs() && other.island == machine.island)
+            .filter_map(|other| other.boot.creation_key());
+        !self.volumes.values().any(|volume| volume.formed)
+            || !keys.any(|key| Some(&key.voucher(&boot.uid, &boot.address)) == boot.voucher())
+    }
+
     pub(crate) fn try_join(&mut self, key: Key) {
+        if self.swarm.waiting.contains(&key) && self.lacks_ticket(key) {
+            return;
+        }
         let formed = self.volume_on(key).is_some_and(|volume| volume.formed);
         let is_blank = self
             .volume_on(key)

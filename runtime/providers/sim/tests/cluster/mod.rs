@@ -214,6 +214,7 @@ impl TestCluster {
             docker_source: None,
             health: false,
             join: None,
+            creation: None,
         };
         let content = ContentHash::from("content");
         MachineRequest {
