@@ -1170,6 +1170,7 @@ async fn voucher_gets_only_its_own_first_ticket_and_only_in_time() {
         .ownership
         .generation = Generation(0);
     assert_eq!(service.refused(7, &plain).await.0, "not-formed");
+    assert!(!service.all_events().contains("not-formed"));
     service.world.wall.store(16 * 60_000, Ordering::SeqCst);
     assert_eq!(service.refused(7, &right).await.0, "too-late");
 }

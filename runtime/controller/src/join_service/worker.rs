@@ -500,7 +500,9 @@ impl JoinService {
         passes: bool,
     ) -> Answer {
         let (code, message) = (why.code().to_owned(), why.to_string());
-        self.log_refusal(proven, from, &code, &message);
+        if !why.is_queued() {
+            self.log_refusal(proven, from, &code, &message);
+        }
         Answer::Refused {
             code,
             message,

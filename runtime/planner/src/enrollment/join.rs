@@ -115,6 +115,12 @@ impl TicketRejected {
         self.into()
     }
 
+    /// True if the machine only waits for its turn, as in each new cluster.
+    #[must_use]
+    pub const fn is_queued(self) -> bool {
+        matches!(self, Self::NotFormed | Self::NotItsTurn | Self::TooMany)
+    }
+
     /// True if the same request may succeed later.
     #[must_use]
     pub const fn passes(self) -> bool {
