@@ -29,6 +29,12 @@ const MAX_NONCE_BYTES: usize = 1024;
 /// election takes half a minute at most.
 const RETRY_INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(8));
 
+/// Codes of the refusals that end within a second or two in a new cluster.
+const QUEUED: [&str; 2] = ["(not-formed)", "(not-its-turn)"];
+
+/// Number of such refusals after which the pause grows. Each costs the leader a listing.
+const QUICK_RETRIES: u32 = 20;
+
 /// Codes of the refusals that a manager gets if the leader expects it back as its former node.
 const NEEDS_FORMER_STATE: [&str; 3] = ["not-intended", "listed", "formed"];
 
@@ -41,6 +47,7 @@ pub(crate) struct JoinAttempts {
     from: Option<IpAddr>,
     due: Instant,
     pause: Duration,
+    quick_retries: u32,
     /// The last answer or error.
     last_reply: String,
 }
@@ -81,6 +88,7 @@ impl JoinAttempts {
             from,
             due: Instant::now(),
             pause: RETRY_INTERVAL.0,
+            quick_retries: QUICK_RETRIES,
             last_reply: String::new(),
         }))
     }
@@ -109,8 +117,12 @@ impl JoinAttempts {
                 Err(NoAnswer::NotYet(why)) => self.last_reply = why,
                 result => return result.map(|(answer, _)| answer),
             }
-            self.due = Instant::now() + self.pause;
-            self.pause = (self.pause * 2).min(RETRY_INTERVAL.1);
+            if self.quick_retries > 0 && QUEUED.iter().any(|code| self.last_reply.ends_with(code)) {
+                self.quick_retries -= 1;
+            } else {
+                self.due = Instant::now() + self.pause;
+                self.pause = (self.pause * 2).min(RETRY_INTERVAL.1);
+            }
         }
         Err(NoAnswer::NotYet(self.last_reply.clone()))
     }

@@ -26,9 +26,14 @@ use super::JoinService;
 use super::error::JoinServiceError;
 use crate::paced_listing::SwarmFingerprint;
 
-/// Pause between batches, so that more requests share one write, and the controller can write the
-/// cluster state in between.
+/// Longest pause between batches, so that more requests share one write, and the controller can
+/// write the cluster state in between.
 const ROUND_EVERY: Duration = Duration::from_secs(1);
+
+/// Pause for each request of a batch in a new cluster, whose managers each need a batch of their
+/// own, and the number of such batches.
+const PAUSE_PER_REQUEST: Duration = Duration::from_millis(50);
+const QUICK_ROUNDS: u32 = 30;
 
 /// Interval for checking if a token must be rotated.
 const TOKENS_EVERY: Duration = Duration::from_secs(2);
@@ -77,6 +82,7 @@ impl JoinService {
     /// Answers requests until the queue is closed. `own` is the IP address of this manager.
     pub(super) async fn answer_queue(&self, own: IpAddr, mut queue: mpsc::Receiver<QueuedRequest>) {
         let mut tokens_at = Instant::now() + TOKENS_EVERY;
+        let mut quick_rounds = 0..QUICK_ROUNDS;
         let (mut trouble, mut spec_read) = (None, Instant::now());
         loop {
             // Before the requests, so that constant requests do not prevent the rotation.
@@ -107,8 +113,18 @@ impl JoinService {
                     while let Ok(next) = queue.try_recv() {
                         waiting.push(next);
                     }
+                    let requests = waiting.len() as u32;
+                    let is_creation = waiting
+                        .iter()
+                        .all(|queued| queued.request.generation == Generation(0));
                     self.answer_batch(own, waiting).await;
-                    sleep(ROUND_EVERY).await;
+                    // One machine must not be able to cause listings at this rate for long.
+                    sleep(if is_creation && quick_rounds.next().is_some() {
+                        (PAUSE_PER_REQUEST * requests).min(ROUND_EVERY)
+                    } else {
+                        ROUND_EVERY
+                    })
+                    .await;
                 }
                 Ok(None) => return,
                 Err(_) => {}
