@@ -37,7 +37,8 @@ const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Files that apt, dpkg and rpm lock with `fcntl` while they change packages. Dnf, yum and zypper
 /// use the lock of rpm.
-const PACKAGE_LOCKS: [&str; 4] = [
+const PACKAGE_LOCKS: [&str; 5] = [
+    "/var/lib/apt/lists/lock",
     "/var/lib/dpkg/lock-frontend",
     "/var/lib/dpkg/lock",
     "/var/lib/rpm/.rpm.lock",
