@@ -208,7 +208,8 @@ simulate() {
 
 # apt downloads all packages before it removes one.
 install_packages() {
-  update || return
+  [ ! -e "$scratch/tried" ] || update || return
+  : >"$scratch/tried"
   # A power cut may have interrupted an installation.
   dpkg --force-confdef --force-confold --configure -a
   simulate && apt_install
