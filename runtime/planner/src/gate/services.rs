@@ -196,7 +196,9 @@ impl<'s> Gate<'_, 's> {
                 // now would not wait for it either.
                 excused = excused.max(health.unplaced.min(health.broken()));
             }
-            let lost = health.missing().saturating_sub(excused)
+            let lost = health
+                .missing()
+                .saturating_sub(excused + health.stuck_on(&node.id))
                 + health.left_behind(&drained)
                 + facts.lost_by_promotions(health, node);
             if !health.allows(node, &self.decisions.wave, lost) {

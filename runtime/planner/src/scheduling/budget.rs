@@ -188,6 +188,18 @@ impl<'a> ServiceHealth<'a> {
         self.by_node.get(node).copied().unwrap_or(0)
     }
 
+    /// Number of its tasks that wait to start on `node`, if that fails a probe. Only a drain helps them.
+    pub(crate) fn stuck_on(&self, node: &NodeId) -> u32 {
+        if !self.failing.contains_key(node) {
+            return 0;
+        }
+        count(
+            self.service.tasks.iter().filter(|task| {
+                task.state == TaskState::Starting && task.node.as_ref() == Some(node)
+            }),
+        )
+    }
+
     /// Returns what it lacks, with Docker's latest reason if waiting does not help.
     #[must_use]
     pub fn shortage(&self) -> ServiceShortage {
