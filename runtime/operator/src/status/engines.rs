@@ -106,12 +106,22 @@ impl Report {
         let mut members = self.members.iter();
         let (first, (found, declared)) =
             members.find_map(|it| Some((&it.address, view.other_version(it)?)))?;
+        // While the update is stopped, an order would bring the last good declaration back.
+        let stopped = view.state().and_then(|state| {
+            state
+                .stopped_updates
+                .get(first.group())
+                .filter(|it| it.revision == state.revision)
+        });
+        let after =
+            stopped.map(|it| format!(" after `{}`", Kitc::ResumeMember((&it.because).into())));
         Some(format!(
             "{}: Docker has another version than declared ({found} instead of {declared} on {first}). \
-             `{}` shows a failed installation, and `{}` tries again",
+             `{}` shows a failed installation, and `{}` tries again{}",
             self.names_of(|member| view.other_version(member).is_some())?,
             Kitc::Logs(first.into()),
-            view.restart_command(first)
+            view.restart_command(first),
+            after.unwrap_or_default()
         ))
     }
 
