@@ -211,7 +211,7 @@ impl SshProvider {
                 .iter()
                 .find(|(other, target)| target.is_manager && *other != ip);
             let peer = manager.map(|(other, _)| *other);
-            let (login, account) = (self.login(*ip)?, targets[ip].login.user());
+            let (login, account) = (self.share_login(*ip)?, targets[ip].login.user());
             Ok::<_, HostError>((*ip, Facts::of_new_host(&login, account, peer).await))
         };
         let (mut new, mut errors) = (BTreeMap::new(), Vec::new());

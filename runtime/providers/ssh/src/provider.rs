@@ -17,7 +17,7 @@ use kit_model::{
     Token, Volume, VolumeId, VolumeState,
 };
 use kit_system::clock::{Clock as _, SystemClock};
-use kit_system::ssh::{InvalidLogin, SshLogin};
+use kit_system::ssh::{InvalidLogin, SharedLogin, SshLogin};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -102,6 +102,8 @@ pub(crate) struct SshProvider {
     /// The newest list so far.
     list: Mutex<Option<HostList>>,
     connections: Mutex<BTreeMap<IpAddr, Arc<Connection>>>,
+    /// Logins to new hosts, whose checks and enrollment are a dozen commands.
+    shared_logins: Mutex<Vec<(SshLogin, SharedLogin)>>,
     /// The revision and the secrets that a new cluster starts with.
     pub(super) first_revision: Mutex<Option<Arc<[u8]>>>,
     pub(super) first_secrets: Mutex<Secrets>,
@@ -127,6 +129,7 @@ impl SshProvider {
             is_for_display: false.into(),
             list: None.into(),
             connections: Mutex::default(),
+            shared_logins: Mutex::default(),
             first_revision: None.into(),
             first_secrets: Mutex::default(),
         }
@@ -165,6 +168,26 @@ impl SshProvider {
     /// Returns the operator's login to a host: from the file, or else from the list, with the user
     /// of `--via`.
     pub(super) fn login(&self, ip: IpAddr) -> Result<SshLogin, HostError> {
+        let (login, shared) = (self.separate_login(ip)?, self.shared_logins.lock());
+        Ok(match shared.iter().find(|(known, _)| *known == login) {
+            Some((_, shared)) => login.within(shared),
+            None => login,
+        })
+    }
+
+    /// Like [`Self::login`], and lets all later commands on that host share the login.
+    pub(super) fn share_login(&self, ip: IpAddr) -> Result<SshLogin, HostError> {
+        let login = self.separate_login(ip)?;
+        // Without a directory, each command logs in.
+        if self.login(ip)? == login
+            && let Ok(shared) = SharedLogin::new()
+        {
+            self.shared_logins.lock().push((login, shared));
+        }
+        self.login(ip)
+    }
+
+    fn separate_login(&self, ip: IpAddr) -> Result<SshLogin, HostError> {
         let of_file = self
             .targets
             .lock()

@@ -12,7 +12,7 @@ use super::command::{
     AS_ROOT, NO_CREDENTIALS, NO_FORWARDINGS, PinnedKey, batch_mode, require_key, ssh_program,
 };
 use super::destination::destination;
-use super::{SshError, limited_login};
+use super::{SharedLogin, SshError, limited_login};
 use crate::process::{
     Input, MAX_FILE_BYTES, ProcessError, RootCommand, input_of, is_plain, output_within,
 };
@@ -33,6 +33,9 @@ pub struct SshLogin {
     /// The host key of a login that was found through the provider.
     #[serde(skip)]
     pinned: Option<PinnedKey>,
+    /// The control socket through which its commands share one login.
+    #[serde(skip)]
+    control_path: Option<String>,
 }
 
 /// Login in a file or in a manager's list of hosts, before it is checked.
@@ -87,6 +90,7 @@ impl SshLogin {
             port,
             jump: None,
             pinned: None,
+            control_path: None,
         }
         .with_user(user)
     }
@@ -247,8 +251,24 @@ impl SshLogin {
         let mut ssh = Command::new(ssh_program());
         // The first value of an option counts.
         ssh.args(options);
+        if let Some(path) = &self.control_path {
+            ssh.args([
+                "-oControlMaster=auto",
+                "-oControlPersist=5",
+                &format!("-oControlPath=\"{path}\""),
+            ]);
+        }
         batch_mode(&mut ssh);
         self.with(ssh)
+    }
+
+    /// Lets the batch commands share one login, until none has run for five seconds.
+    #[must_use]
+    pub fn within(self, shared: &SharedLogin) -> Self {
+        Self {
+            control_path: Some(shared.control_path()),
+            ..self
+        }
     }
 
     fn with(&self, mut ssh: Command) -> Command {

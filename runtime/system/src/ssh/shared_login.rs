@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::private_directory;
 
 /// The control socket of a login, in a directory that only this user can enter. The login ends with
-/// its first process.
+/// the process that has [`Self::master_options`], or as [`super::SshLogin::within`] says.
 #[derive(Debug)]
 pub struct SharedLogin(TempDir);
 
