@@ -22,7 +22,7 @@ pub const KITC: &str = "/usr/local/bin/kitc";
 /// again: a machine may have neither curl nor wget, and an upgrade may be the repair. After 90 s it
 /// restores the former program. Without single quotes, because a login shell gets it between them.
 pub const INSTALL: &str = r#"
-new=$1.new old=$1.old state=${KIT_INSTALL_STATE:-/var/lib/kit} health=http://127.0.0.1:24864/healthz
+new=$1.new$$ old=$1.old state=${KIT_INSTALL_STATE:-/var/lib/kit} health=http://127.0.0.1:24864/healthz
 former= was_healthy= last= stable=0
 controller() {
   for process in /proc/[0-9]*; do

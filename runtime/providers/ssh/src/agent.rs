@@ -321,7 +321,7 @@ impl Agent<'_> {
         if former.address != enrollment.address {
             self.retire_volume(&mut record).await?;
             record.machine = None;
-        } else if record.machine.is_none() {
+        } else if record.machine.is_none() && former.adopts != enrollment.adopts {
             // An interrupted command may have claimed the data for another node.
             record.volume = None;
         }

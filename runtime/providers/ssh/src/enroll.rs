@@ -308,7 +308,19 @@ impl SshProvider {
                 }
             }
         };
-        let enrolled = join_all(new.values().map(|host| self.enroll(&list.uid, host, step))).await;
+        on_all(new.values(), |host| async move {
+            let installed = self.install_program(host, step).await;
+            installed.map_err(|error| error.on_member(&host.target.address, host.ip))
+        })
+        .await?;
+        let mut enrollments =
+            Vec::from_iter(new.values().map(|host| self.enroll(&list.uid, host))).into_iter();
+        // The record on the first host is the claim. Two commands with different IDs would otherwise
+        // each get some of the hosts.
+        let mut enrolled = join_all(enrollments.by_ref().take(before.is_none().into())).await;
+        if enrolled.iter().all(Result::is_ok) {
+            enrolled.extend(join_all(enrollments).await);
+        }
         let mut errors = Vec::new();
         for (host, report) in new.values().zip(enrolled) {
             match report {
@@ -362,13 +374,8 @@ impl SshProvider {
             .collect())
     }
 
-    /// Installs `kitc` on a host, and records its member there. Its boot installs Docker.
-    async fn enroll(
-        &self,
-        uid: &ClusterUid,
-        host: &Candidate,
-        step: StepLog<'_>,
-    ) -> Result<Report, HostError> {
+    /// Installs `kitc` on a host.
+    async fn install_program(&self, host: &Candidate, step: StepLog<'_>) -> Result<(), HostError> {
         let (address, facts) = (&host.target.address, &host.facts);
         let login = &self.login(host.ip)?;
         let program = host.program()?;
@@ -378,6 +385,12 @@ impl SshProvider {
             let install = RootCommand::install_kitc(&path, program.sha256(), false);
             login.run(install).await?;
         }
+        Ok(())
+    }
+
+    /// Records the member on its host. Its boot installs Docker.
+    async fn enroll(&self, uid: &ClusterUid, host: &Candidate) -> Result<Report, HostError> {
+        let (login, facts) = (&self.login(host.ip)?, &host.facts);
         if let Some(machine) = host.removed_machine() {
             let leave = (!host.is_readdressed()).then_some(Change::Leave);
             for change in std::iter::once(Change::Terminate(machine)).chain(leave) {
