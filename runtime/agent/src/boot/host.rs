@@ -263,7 +263,8 @@ impl Installation<'_> {
     /// Lets Docker start with the host, so that services do not depend on Kit. Does nothing while
     /// Docker is not installed.
     pub async fn enable_engine(&self) -> Result<(), InstallationError> {
-        if has_engine().await? {
+        // With a script in /etc/init.d, this reloads systemd three times, also for an enabled unit.
+        if !Systemctl::of_units(&self.paths.units).is_enabled("docker") && has_engine().await? {
             SYSTEMD.run(&["enable", "docker.service"]).await?;
         }
         Ok(())
