@@ -19,6 +19,8 @@ pub struct Policy {
     pub standby_every: Duration,
     /// Interval of observations while there is work.
     pub observe_every: Duration,
+    /// A shorter one while a member is created or updated. `None` in a cloud, which limits the listings.
+    pub observe_changes_every: Option<Duration>,
     /// Interval of observations while there is none.
     pub idle_every: Duration,
     /// Interval between two complete listings that together prove that a machine is gone. EC2
@@ -90,6 +92,7 @@ impl Default for Policy {
             takeover_wait: Duration::from_secs(15),
             standby_every: Duration::from_secs(2),
             observe_every: Duration::from_secs(2),
+            observe_changes_every: None,
             idle_every: Duration::from_secs(5),
             absence_interval: Duration::from_mins(1),
             settle_time: Duration::from_mins(5),

@@ -141,7 +141,11 @@ impl Operator {
     pub fn policy(&self) -> Policy {
         match &*self.endpoints {
             Endpoints::Simulated(cloud) => cloud.policy.clone(),
-            _ => Policy::default(),
+            // The update of a host has seven waits, and each ends with an observation.
+            _ => Policy {
+                observe_changes_every: self.has_hosts().then_some(Duration::from_millis(500)),
+                ..Policy::default()
+            },
         }
     }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use kit_model::{
     Address, Authority, BootInstant, Call, CallId, ClusterState, CommitResult, Condition, Effect,
-    EffectError, EffectId, Epoch, Lease, LeaseState, Level, MAX_STATE_BYTES, Now, Outcome, Step,
-    Versioned,
+    EffectError, EffectId, Epoch, Lease, LeaseState, Level, MAX_STATE_BYTES, Now, OperationKind,
+    Outcome, Step, Versioned,
 };
 
 use crate::reconciler::hooks::count_changes;
@@ -106,6 +106,13 @@ impl Reconciler {
         {
             // Each pause is part of an outage.
             self.policy.observe_every / 4
+        } else if let Some(every) = self.policy.observe_changes_every
+            && state
+                .operations
+                .values()
+                .any(|it| matches!(it.kind, OperationKind::Create | OperationKind::Update))
+        {
+            every
         } else {
             self.policy.observe_every
         };
