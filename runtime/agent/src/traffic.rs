@@ -80,6 +80,8 @@ pub(crate) struct Traffic {
     answers: BTreeMap<u16, Option<Instant>>,
     /// Time of the next report. `None` for at once.
     due_at: Option<Instant>,
+    /// [`Self::state`] in the last report.
+    reported: [bool; 3],
     /// The SSH keys in the leader's last order. Another manager may have an earlier revision.
     pub(crate) authorized_keys: Option<Vec<String>>,
     /// See [`TrafficOrder::has_transfer`].
@@ -153,7 +155,9 @@ impl Traffic {
             // A manager that does not answer must not delay a port that was open.
             self.port.follow(self.readiness, own).await.ok();
         }
-        if self.due_at.is_none_or(|due_at| due_at <= Instant::now()) {
+        if self.due_at.is_none_or(|due_at| due_at <= Instant::now())
+            || self.reported != self.state(sender)
+        {
             self.probe(own).await;
             self.report(sender).await;
         }
@@ -174,7 +178,17 @@ impl Traffic {
         }
     }
 
+    /// Returns the facts that an update waits for. A change of one is reported at once.
+    fn state(&self, sender: &Sender<'_>) -> [bool; 3] {
+        [
+            self.port.is_open(),
+            self.port.is_withdrawn(self.readiness),
+            sender.runs_keepalived,
+        ]
+    }
+
     async fn report(&mut self, sender: &Sender<'_>) {
+        self.reported = self.state(sender);
         if self.port.is_open() {
             self.has_keepalived = sender.runs_keepalived;
         }
