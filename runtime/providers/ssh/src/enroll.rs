@@ -313,13 +313,16 @@ impl SshProvider {
             installed.map_err(|error| error.on_member(&host.target.address, host.ip))
         })
         .await?;
-        let mut enrollments =
-            Vec::from_iter(new.values().map(|host| self.enroll(&list.uid, host))).into_iter();
+        let (mut hosts, mut enrolled) = (new.values(), Vec::new());
         // The record on the first host is the claim. Two commands with different IDs would otherwise
         // each get some of the hosts.
-        let mut enrolled = join_all(enrollments.by_ref().take(before.is_none().into())).await;
+        if before.is_none()
+            && let Some(first) = hosts.next()
+        {
+            enrolled.push(self.enroll(&list.uid, first).await);
+        }
         if enrolled.iter().all(Result::is_ok) {
-            enrolled.extend(join_all(enrollments).await);
+            enrolled.extend(join_all(hosts.map(|host| self.enroll(&list.uid, host))).await);
         }
         let mut errors = Vec::new();
         for (host, report) in new.values().zip(enrolled) {
