@@ -2,6 +2,7 @@
 //! print them.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize, Serializer};
@@ -14,11 +15,30 @@ const PREFIX_BYTES: usize = size_of::<u128>();
 #[serde(from = "String")]
 pub(crate) struct Text(Arc<Inner>);
 
-#[derive(Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Default, Eq, PartialOrd, Ord)]
 struct Inner {
     /// The first bytes as a big-endian number, padded with zeros. It decides most comparisons.
     prefix: u128,
     text: String,
+}
+
+impl PartialEq for Inner {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        self.prefix == other.prefix
+            && self.text.len() == other.text.len()
+            && (self.text.len() <= PREFIX_BYTES || self.text == other.text)
+    }
+}
+
+impl Hash for Inner {
+    #[inline]
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match self.text.len() {
+            ..=PREFIX_BYTES => state.write(&self.prefix.to_ne_bytes()),
+            _ => self.text.hash(state),
+        }
+    }
 }
 
 impl From<String> for Text {

@@ -9,6 +9,7 @@ use kit_model::{
     Address, BlockedCondition, Condition, ImagePulls, NodeId, OperationKind, Plan, RevisionId,
     TrafficPlan,
 };
+use rustc_hash::FxHashSet;
 
 use crate::decisions::Decisions;
 use crate::decisions::state_update::StateUpdate;
@@ -54,6 +55,7 @@ impl<'s> PlanBuilder<'s> {
                 facts,
                 next_state,
                 steps: Vec::new(),
+                addressed: FxHashSet::default(),
                 wave: Vec::new(),
                 withdrawn: BTreeSet::new(),
                 scaled_down: Vec::new(),

@@ -10,6 +10,7 @@ use kit_model::{
     Address, Approval, EnsembleMember, Generation, GroupSpec, Machine, MachineState, Node, NodeId,
     Operation, OperationKind, Phase, Step, VolumeSource,
 };
+use rustc_hash::FxHashSet;
 
 use crate::decisions::state_update::StateUpdate;
 use crate::facts::Facts;
@@ -23,6 +24,8 @@ pub(crate) struct Decisions<'s> {
     pub(crate) next_state: StateUpdate<'s>,
     /// The requests, in order.
     pub(crate) steps: Vec<Step>,
+    /// The addresses of `steps`.
+    pub(crate) addressed: FxHashSet<Address>,
     /// Nodes that this plan starts to disrupt voluntarily, in a Swarm with services.
     pub(crate) wave: Vec<&'s Node>,
     /// Nodes of waves whose readiness ports this plan may close.
@@ -43,7 +46,7 @@ impl<'s> Decisions<'s> {
 
     /// True if the plan has a request for `address`.
     pub(crate) fn has_step(&self, address: &Address) -> bool {
-        self.steps.iter().any(|step| step.address == *address)
+        self.addressed.contains(address)
     }
 
     /// True if an operator approved it, and this plan has not used the approval yet.

@@ -13,6 +13,7 @@ mod waves;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,10 +22,12 @@ use kit_model::{
     MachineRequest, Node, NodeId, Now, OperationKind, Phase, Policy, RevisionId, Role, Spec,
     SwarmView, Token,
 };
+use rustc_hash::FxHashMap;
 
 use crate::facts::capacity::Capacity;
 use crate::facts::groups::Census;
 use crate::facts::member::{MemberContext, is_being_demoted};
+use crate::observation::grouped;
 use crate::observation::members::{ObservedState, Specs};
 use crate::observation::quorum::Voters;
 use crate::reconcile_state::timers::Timer;
@@ -64,6 +67,8 @@ pub(crate) struct Facts<'a> {
     capacity: OnceCell<Capacity<'a>>,
     /// Counts of each group, once they are needed.
     censuses: RefCell<BTreeMap<&'a str, Census>>,
+    /// Machines that are not terminated, once they are needed.
+    machines_by_ip: OnceCell<FxHashMap<Option<IpAddr>, Vec<&'a Machine>>>,
 }
 
 impl<'s> Facts<'s> {
@@ -97,6 +102,7 @@ impl<'s> Facts<'s> {
             reads_tasks: Cell::new(false),
             capacity: OnceCell::new(),
             censuses: RefCell::default(),
+            machines_by_ip: OnceCell::new(),
         }
     }
 
@@ -275,16 +281,11 @@ impl<'s> Facts<'s> {
     /// Returns the nodes that may run on `machine`. A member that has lost its disk may have two, and
     /// a manager that a person demoted before Kit had recorded it has one that does not count as its own.
     fn nodes_on(&self, member: &MemberContext<'s>, machine: &Machine) -> Vec<&'s Node> {
-        let address = &member.address;
-        if member.is_manager() {
-            return self.swarm.nodes_of(address).collect();
+        let mut nodes = self.nodes_of(member);
+        if member.address.slot().is_some() {
+            nodes.retain(|node| node.generation == Some(machine.ownership.generation));
         }
-        let nodes = member.observed.nodes.iter().copied();
         nodes
-            .filter(|node| {
-                address.slot().is_none() || node.generation == Some(machine.ownership.generation)
-            })
-            .collect()
     }
 
     /// Returns the time until the Swarm's node states are reliable after the last election.
@@ -432,7 +433,7 @@ impl<'s> Facts<'s> {
                 && member.volumes.is_empty()
         };
         let is_listed = |machine: &&Machine| machine.ownership.generation == claim.generation;
-        let mut at_its_ip = inventory.live_machines().filter(|it| it.ip == node.ip);
+
         node.availability == Availability::Drain
             && !node.may_vote()
             && node
@@ -444,7 +445,27 @@ impl<'s> Facts<'s> {
             && (inventory.strong || member.machines.iter().any(is_listed))
             && member.live().all(is_successor)
             && node.ip.is_some()
-            && at_its_ip.all(is_successor)
+            && self.machines_at(node.ip).all(is_successor)
+    }
+
+    fn machines_at(&self, ip: Option<IpAddr>) -> impl Iterator<Item = &'s Machine> {
+        let live = || grouped(self.inventory.live_machines().map(|it| (it.ip, it)));
+        self.machines_by_ip
+            .get_or_init(live)
+            .get(&ip)
+            .into_iter()
+            .flatten()
+            .copied()
+    }
+
+    /// [`SwarmView::nodes_of`] without a search. Only a manager can have a node that does not count
+    /// as its own.
+    pub(crate) fn nodes_of(&self, member: &MemberContext<'s>) -> Vec<&'s Node> {
+        if member.is_manager() {
+            self.swarm.nodes_of(&member.address).collect()
+        } else {
+            member.observed.nodes.clone()
+        }
     }
 
     /// Returns the last revision that `group` completely ran.

@@ -43,6 +43,7 @@ impl<'s> PlanBuilder<'s> {
             .reconcile_state
             .retries
             .may_send(address, &action, facts.now)?;
+        self.decisions.addressed.insert(address.clone());
         self.decisions.steps.push(Step {
             address: address.clone(),
             action,

@@ -59,8 +59,8 @@ impl<'s> Gate<'_, 's> {
         // longer count either as its own.
         let nodes = || {
             facts
-                .swarm
-                .nodes_of(address)
+                .nodes_of(member)
+                .into_iter()
                 .filter(|node| node.generation == Some(machine.ownership.generation))
         };
         if let Some(node) = member.observed.node_of(machine).or_else(|| nodes().next()) {

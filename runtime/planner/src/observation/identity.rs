@@ -1,13 +1,14 @@
 //! Identity of Swarm nodes, from evidence that a node cannot forge: a manager's record, or the
 //! machine at its IP address.
 
-use std::collections::BTreeMap;
+use std::cell::OnceCell;
 use std::net::IpAddr;
 
 use kit_model::{
     Address, Claim, ClusterState, Generation, Inventory, Leadership, MEMBER_LABEL, Machine, Node,
     NodeState, Observation, SwarmView,
 };
+use rustc_hash::FxHashMap;
 
 use crate::observation::ensembles::ensemble_reports;
 use crate::observation::members::is_unreachable;
@@ -96,41 +97,53 @@ fn mark_stopped_manager(swarm: &mut SwarmView, state: &ClusterState) {
 
 /// Machines that are not terminated.
 struct LiveMachines<'a> {
-    by_ip: BTreeMap<IpAddr, &'a Machine>,
-    by_identity: BTreeMap<(&'a Address, Generation), &'a Machine>,
+    inventory: &'a Inventory,
+    by_identity: FxHashMap<(&'a Address, Generation), &'a Machine>,
+    /// Most nodes are where they claim to be, and need neither of these.
+    by_ip: OnceCell<FxHashMap<IpAddr, &'a Machine>>,
+    newest: OnceCell<FxHashMap<&'a Address, &'a Machine>>,
 }
 
 impl<'a> LiveMachines<'a> {
     fn from_inventory(inventory: &'a Inventory) -> Self {
-        let live = || inventory.live_machines();
+        let mut by_identity = FxHashMap::default();
+        by_identity.reserve(inventory.machines.len());
+        for machine in inventory.live_machines() {
+            let tags = &machine.ownership;
+            by_identity.insert((&tags.address, tags.generation), machine);
+        }
         Self {
-            by_ip: live()
-                .filter_map(|machine| Some((machine.ip?, machine)))
-                .collect(),
-            by_identity: live()
-                .map(|machine| {
-                    (
-                        (&machine.ownership.address, machine.ownership.generation),
-                        machine,
-                    )
-                })
-                .collect(),
+            inventory,
+            by_identity,
+            by_ip: OnceCell::new(),
+            newest: OnceCell::new(),
         }
     }
 
-    fn newest_of(&self, address: &'a Address) -> Option<&'a Machine> {
-        let generations = (address, Generation(0))..=(address, Generation(u64::MAX));
-        self.by_identity
-            .range(generations)
-            .next_back()
-            .map(|(_, machine)| *machine)
+    fn at(&self, ip: IpAddr) -> Option<&'a Machine> {
+        let by_ip = self.by_ip.get_or_init(|| {
+            let live = self.inventory.live_machines();
+            live.filter_map(|it| Some((it.ip?, it))).collect()
+        });
+        by_ip.get(&ip).copied()
+    }
+
+    fn newest_of(&self, address: &Address) -> Option<&'a Machine> {
+        let newest = self.newest.get_or_init(|| {
+            let mut live = Vec::from_iter(self.inventory.live_machines());
+            live.sort_by_key(|it| it.ownership.generation);
+            live.into_iter()
+                .map(|it| (&it.ownership.address, it))
+                .collect()
+        });
+        newest.get(address).copied()
     }
 
     /// Returns the generation of the machine that runs, or ran, as the recorded node of `member`.
-    fn generation_of_recorded(&self, node: &Node, member: &'a Address) -> Option<Generation> {
+    fn generation_of_recorded(&self, node: &Node, member: &Address) -> Option<Generation> {
         let at_its_ip = node
             .ip
-            .and_then(|ip| self.by_ip.get(&ip).copied())
+            .and_then(|ip| self.at(ip))
             .filter(|machine| machine.ownership.address == *member);
         // The newest machine of a slot may be the successor of this node's.
         let is_slot = member.slot().is_some() && node.ip.is_some();
@@ -143,7 +156,7 @@ impl<'a> LiveMachines<'a> {
     }
 
     /// Returns the member and generation of a node without a record.
-    fn identity_of(&self, node: &'a Node) -> Option<Claim> {
+    fn identity_of(&self, node: &Node) -> Option<Claim> {
         let claim = node.claim.as_ref();
         // The leader and nodes that never connected have no source address.
         let Some(ip) = node.ip else {
@@ -158,7 +171,7 @@ impl<'a> LiveMachines<'a> {
             // Its machine is terminated, and another one may have its IP address.
             return claim.cloned();
         }
-        let Some(Machine { ownership, .. }) = self.by_ip.get(&ip) else {
+        let Some(Machine { ownership, .. }) = self.at(ip) else {
             // A node stays ready for some seconds after its machine is gone. It must not speak for
             // a member that has a machine.
             return claim

@@ -6,11 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use itertools::Itertools as _;
 use kit_model::{
     Address, ClusterState, ContentHash, EnsembleReport, Inventory, Machine, MachineId,
     MachineState, Node, NodeRole, NodeState, OwnershipTags, Reachability, RevisionId, Role, Spec,
     SwarmView, Token, Volume, VolumeState, Wording,
 };
+use rustc_hash::FxHashMap;
 
 use crate::observation::quorum::{leaving_ensemble_members, recorded_voters};
 
@@ -19,7 +21,7 @@ pub(crate) struct ObservedState<'a> {
     pub(crate) spec: &'a Spec,
     pub(crate) inventory: &'a Inventory,
     pub(crate) swarm: &'a SwarmView,
-    members: BTreeMap<&'a Address, ObservedMember<'a>>,
+    members: FxHashMap<&'a Address, ObservedMember<'a>>,
     nothing: ObservedMember<'a>,
     /// Observed members and slots that the revision does not have, in order of address.
     pub(crate) removed: Vec<&'a Address>,
@@ -46,7 +48,16 @@ pub fn observe_members<'a>(
     inventory: &'a Inventory,
     swarm: &'a SwarmView,
 ) -> BTreeMap<&'a Address, ObservedMember<'a>> {
-    let mut members: BTreeMap<&Address, ObservedMember<'_>> = BTreeMap::new();
+    by_address(spec, inventory, swarm).into_iter().collect()
+}
+
+fn by_address<'a>(
+    spec: Option<&Spec>,
+    inventory: &'a Inventory,
+    swarm: &'a SwarmView,
+) -> FxHashMap<&'a Address, ObservedMember<'a>> {
+    let mut members: FxHashMap<&Address, ObservedMember<'_>> = FxHashMap::default();
+    members.reserve(swarm.nodes.len());
     // Kit cannot terminate a host that does not answer. Once an operator removes it from the
     // file, it counts as gone.
     let is_given_up = |machine: &Machine| {
@@ -94,11 +105,12 @@ pub fn observe_members<'a>(
 
 impl<'a> ObservedState<'a> {
     pub(crate) fn new(spec: &'a Spec, inventory: &'a Inventory, swarm: &'a SwarmView) -> Self {
-        let members = observe_members(Some(spec), inventory, swarm);
+        let members = by_address(Some(spec), inventory, swarm);
         let removed = members
             .keys()
             .copied()
             .filter(|address| !spec.contains(address))
+            .sorted()
             .collect();
         Self {
             spec,
