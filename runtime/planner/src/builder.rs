@@ -15,6 +15,7 @@ use crate::decisions::Decisions;
 use crate::decisions::state_update::StateUpdate;
 use crate::facts::Facts;
 use crate::gate::Gate;
+use crate::scheduling::wave::Wave;
 use crate::step::{Refusal, StepResult};
 
 /// Number of operations that creations, updates and reboots of workers leave free for removals and
@@ -56,7 +57,7 @@ impl<'s> PlanBuilder<'s> {
                 next_state,
                 steps: Vec::new(),
                 addressed: FxHashSet::default(),
-                wave: Vec::new(),
+                wave: Wave::default(),
                 withdrawn: BTreeSet::new(),
                 scaled_down: Vec::new(),
                 waiting_managers: BTreeSet::new(),

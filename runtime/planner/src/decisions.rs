@@ -16,6 +16,7 @@ use crate::decisions::state_update::StateUpdate;
 use crate::facts::Facts;
 use crate::facts::member::{MemberContext, is_former};
 use crate::observation::quorum::ensemble_address;
+use crate::scheduling::wave::Wave;
 
 /// The decisions of a plan so far. The builder owns them, and lends them only for reading.
 pub(crate) struct Decisions<'s> {
@@ -27,7 +28,7 @@ pub(crate) struct Decisions<'s> {
     /// The addresses of `steps`.
     pub(crate) addressed: FxHashSet<Address>,
     /// Nodes that this plan starts to disrupt voluntarily, in a Swarm with services.
-    pub(crate) wave: Vec<&'s Node>,
+    pub(crate) wave: Wave<'s>,
     /// Nodes of waves whose readiness ports this plan may close.
     pub(crate) withdrawn: BTreeSet<&'s NodeId>,
     /// Slots of one group with a permit to leave it, until the cluster state records that.

@@ -6,6 +6,7 @@ mod data;
 pub(crate) mod groups;
 mod images;
 pub(crate) mod member;
+mod service_index;
 pub(crate) mod services;
 mod settings;
 pub(crate) mod traffic;
@@ -20,13 +21,15 @@ use std::time::Duration;
 use kit_model::{
     Address, Availability, ClusterState, Condition, Generation, GroupSpec, Inventory, Machine,
     MachineRequest, Node, NodeId, Now, OperationKind, Phase, Policy, RevisionId, Role, Spec,
-    SwarmView, Token,
+    SwarmService, SwarmView, Token,
 };
 use rustc_hash::FxHashMap;
 
 use crate::facts::capacity::Capacity;
 use crate::facts::groups::Census;
 use crate::facts::member::{MemberContext, is_being_demoted};
+use crate::facts::service_index::ServiceIndex;
+use crate::facts::services::Shortfalls;
 use crate::observation::grouped;
 use crate::observation::members::{ObservedState, Specs};
 use crate::observation::quorum::Voters;
@@ -61,12 +64,19 @@ pub(crate) struct Facts<'a> {
     /// Health of the Swarm's services, once it is needed.
     services: OnceCell<Vec<ServiceHealth<'a>>>,
     /// Addresses of the nodes that the running update has created, once they are needed.
-    updated_nodes: OnceCell<BTreeMap<&'a NodeId, &'a Address>>,
+    updated_nodes: OnceCell<FxHashMap<&'a NodeId, &'a Address>>,
     pub(crate) reads_tasks: Cell<bool>,
     /// Tasks and sizes of nodes, once they are needed.
     capacity: OnceCell<Capacity<'a>>,
     /// Counts of each group, once they are needed.
     censuses: RefCell<BTreeMap<&'a str, Census>>,
+    /// The gate asks for the following ones for each node of a wave. Each has a method that fills it.
+    service_index: OnceCell<ServiceIndex<'a>>,
+    stopped_services: OnceCell<Vec<&'a SwarmService>>,
+    unknown_node: OnceCell<Option<&'a Node>>,
+    are_waves_untouched: OnceCell<bool>,
+    drained_in_waves: OnceCell<FxHashMap<&'a str, Vec<&'a Node>>>,
+    shortfalls: RefCell<BTreeMap<Duration, Shortfalls<'a>>>,
     /// Machines that are not terminated, once they are needed.
     machines_by_ip: OnceCell<FxHashMap<Option<IpAddr>, Vec<&'a Machine>>>,
 }
@@ -102,6 +112,12 @@ impl<'s> Facts<'s> {
             reads_tasks: Cell::new(false),
             capacity: OnceCell::new(),
             censuses: RefCell::default(),
+            service_index: OnceCell::new(),
+            stopped_services: OnceCell::new(),
+            unknown_node: OnceCell::new(),
+            are_waves_untouched: OnceCell::new(),
+            drained_in_waves: OnceCell::new(),
+            shortfalls: RefCell::default(),
             machines_by_ip: OnceCell::new(),
         }
     }
@@ -488,7 +504,7 @@ impl<'s> Facts<'s> {
     }
 
     /// Returns the addresses of updated nodes by node ID.
-    pub(crate) fn updated_nodes(&self) -> &BTreeMap<&'s NodeId, &'s Address> {
+    pub(crate) fn updated_nodes(&self) -> &FxHashMap<&'s NodeId, &'s Address> {
         let is_current = |node: &Node, address: &Address| {
             let member = self.observed.member(address);
             let mut updated = member.live().filter(|machine| {

@@ -7,3 +7,4 @@ pub(crate) mod images;
 pub(crate) mod packing;
 pub(crate) mod placement;
 pub(crate) mod volumes;
+pub(crate) mod wave;

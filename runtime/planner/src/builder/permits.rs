@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use kit_model::{
     Action, Address, Approval, Availability, Batch, Condition, EnsembleStage, GroupSpec,
     MEMBER_LABEL, Machine, Node, NodeRole, Operation, OperationKind, Phase, ServiceChange, Step,
-    Task, TaskState, TransferPhase,
+    TransferPhase,
 };
 
 use crate::builder::{PlanBuilder, RESERVED_OPERATIONS};
@@ -427,28 +427,21 @@ impl<'s> PlanBuilder<'s> {
         let Some(node) = self.gate().joining_node(disruption)? else {
             return Ok(());
         };
-        let services = self.facts.services()?;
-        let mut guard = self.gate().baseline(disruption.member.group, services);
+        let services = self.gate().concerned_services(node)?;
+        let mut guard = self.gate().baseline(disruption.member.group);
         for health in services.iter().filter(|health| health.is_guarded()) {
             let name = &health.service.name;
             let excused = guard.excused(name).unwrap_or(0);
-            // A member keeps its node, and with it the failed tasks of its former machine.
-            let failed = health.service.tasks.iter().filter(|task| {
-                task.state == TaskState::Failed && task.node.as_ref() == Some(&node.id)
-            });
             if guard.may_end && self.gate().why_ends(disruption, health, node).is_some() {
-                let taken: u32 = self
-                    .wave
-                    .iter()
-                    .map(|other| health.tasks_on(&other.id))
-                    .sum();
+                let taken = self.wave.tasks_of(health);
                 guard.excuse(name, taken.max(excused) + health.tasks_on(&node.id));
-            } else if failed.count() >= Task::FAILURES_OF_A_LOOP {
+            } else if self.facts.service_index()?.fails_on(health, node) {
+                // A member keeps its node, and with it the failed tasks of its former machine.
                 guard.excuse(name, excused);
             }
         }
         self.decisions.next_state.set_guard(guard)?;
-        self.decisions.wave.push(node);
+        self.decisions.wave.add(node, &services);
         Ok(())
     }
 }

@@ -1,12 +1,14 @@
 //! Facts about the Swarm's services and their tasks.
 
-use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_model::{
     Address, Availability, Condition, GroupSpec, Machine, MachineState, Node, NodeId, NodeState,
     Role, ServiceShortage, SwarmService, TaskState, Workload,
 };
+use rustc_hash::FxHashMap;
 
 use crate::facts::Facts;
 use crate::facts::member::MemberContext;
@@ -20,6 +22,9 @@ use crate::step::{StepResult, refuse};
 /// After five, Docker prefers other nodes, and the service looks healthy until the last old node is
 /// drained.
 const FAILURES_ON_NEW_NODES: usize = 3;
+
+/// Names of services, each with the number of tasks that it will not get by waiting.
+pub(crate) type Shortfalls<'a> = Rc<[(&'a str, u32)]>;
 
 impl<'s> Facts<'s> {
     /// Returns the health of the Swarm's services, and asks the next observation to read them, too.
@@ -76,13 +81,29 @@ impl<'s> Facts<'s> {
         }
     }
 
+    /// Returns the guarded services that have [`Self::broken_tasks`], or fail on updated nodes.
+    pub(crate) fn shortfalls(&'s self, group: &GroupSpec) -> Shortfalls<'s> {
+        let shortfall = |health: &ServiceHealth<'s>| {
+            let broken = self.broken_tasks(health, group);
+            (broken > 0 || failure_on_new_nodes(health, self.updated_nodes()).is_some())
+                .then_some((health.service.name.as_str(), broken))
+        };
+        let guarded = self
+            .services()
+            .unwrap_or_default()
+            .iter()
+            .filter(|it| it.is_guarded());
+        let mut known = self.shortfalls.borrow_mut();
+        let entry = known.entry(group.service_timeout);
+        Rc::clone(entry.or_insert_with(|| guarded.filter_map(shortfall).collect()))
+    }
+
     /// Checks that the Swarm knows the nodes of all tasks. After an election, it does not.
     pub(crate) fn check_nodes_known(&self) -> StepResult {
+        let is_unknown = |node: &&Node| node.state == NodeState::Unknown && node.running_tasks > 0;
         match self
-            .swarm
-            .nodes
-            .iter()
-            .find(|node| node.state == NodeState::Unknown && node.running_tasks > 0)
+            .unknown_node
+            .get_or_init(|| self.swarm.nodes.iter().find(is_unknown))
         {
             Some(node) => Err(Condition::TasksUnknown {
                 why: Some(format!("the state of node {} is unknown", node.id)),
@@ -97,10 +118,10 @@ impl<'s> Facts<'s> {
     pub(crate) fn service_being_placed<'h>(
         &self,
         node: &Node,
-        services: &'h [ServiceHealth<'h>],
+        services: &[&'h ServiceHealth<'h>],
     ) -> Option<&'h ServiceHealth<'h>> {
         let fits = |health: &&ServiceHealth<'_>| health.is_guarded() && health.service.fits(node);
-        services.iter().filter(fits).find(|health| {
+        services.iter().copied().filter(fits).find(|health| {
             let placeable_for = self.elapsed(Timer::Placeable, &health.service.name);
             placeable_for
                 .is_some_and(|elapsed| !self.timer(self.policy.stable_for, elapsed).is_zero())
@@ -193,31 +214,29 @@ impl<'s> Facts<'s> {
 /// Returns how a service fails on the updated nodes of a group, if it runs on none of them.
 pub(crate) fn failure_on_new_nodes(
     health: &ServiceHealth<'_>,
-    updated: &BTreeMap<&NodeId, &Address>,
+    updated: &FxHashMap<&NodeId, &Address>,
 ) -> Option<ServiceShortage> {
-    // A failure on a node that accepts no tasks any more could never be disproved.
-    health
-        .destinations()
-        .find(|node| updated.contains_key(&node.id))?;
-    let tasks = || {
+    let tasks = |state| {
         health
             .service
             .tasks
             .iter()
+            .filter(move |task| task.state == state)
             .filter_map(|task| Some((task, *updated.get(task.node.as_ref()?)?)))
     };
-    let failed = || tasks().filter(|(task, _)| task.state == TaskState::Failed);
     let is_failing = |group: &str| {
-        failed()
-            .filter(|(_, address)| address.group() == group)
-            .count()
-            >= FAILURES_ON_NEW_NODES
-            && !tasks()
-                .any(|(task, address)| task.state == TaskState::Running && address.group() == group)
+        let in_group = |state| tasks(state).filter(|(_, address)| address.group() == group);
+        in_group(TaskState::Failed).count() >= FAILURES_ON_NEW_NODES
+            && in_group(TaskState::Running).next().is_none()
     };
-    let (task, address) = failed()
+    let (task, address) = tasks(TaskState::Failed)
         .rev()
+        .dedup_by(|one, other| one.1.group() == other.1.group())
         .find(|(_, address)| is_failing(address.group()))?;
+    // A failure on a node that accepts no tasks any more could never be disproved.
+    health
+        .destinations()
+        .find(|node| updated.contains_key(&node.id))?;
     let why = format!(
         "its tasks fail on the updated {address}: {}",
         task.error.as_deref().unwrap_or("no reason given")

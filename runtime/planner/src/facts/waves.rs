@@ -3,6 +3,7 @@
 use kit_model::{Address, Availability, Batch, Generation, Node, Operation, Phase, Role};
 
 use crate::facts::Facts;
+use crate::observation::grouped;
 
 impl<'s> Facts<'s> {
     /// Returns a member, slot or group of an earlier plan's wave, which must end first.
@@ -50,8 +51,28 @@ impl<'s> Facts<'s> {
             .filter(move |wave| wave.phase != Phase::Undo && has_nodes(wave))
     }
 
+    /// Returns the nodes of one of [`Self::slot_waves`] that are ready and drained.
+    pub(crate) fn drained_in(&self, wave: &Batch) -> &[&'s Node] {
+        let drained = |wave: &'s Batch| {
+            wave.addresses()
+                .flat_map(|address| self.observed.member(&address).nodes.iter())
+                .filter(|node| node.is_ready() && node.availability == Availability::Drain)
+                .map(|node| (wave.group.as_str(), *node))
+        };
+        self.drained_in_waves
+            .get_or_init(|| grouped(self.slot_waves().flat_map(drained)))
+            .get(wave.group.as_str())
+            .map_or(&[], Vec::as_slice)
+    }
+
     /// True if no open wave has drained a node or created a machine yet.
     pub(crate) fn are_waves_untouched(&self) -> bool {
+        *self
+            .are_waves_untouched
+            .get_or_init(|| self.has_only_untouched_waves())
+    }
+
+    fn has_only_untouched_waves(&self) -> bool {
         let is_untouched = |address: &Address, generation: Generation| {
             let member = self.observed.member(address);
             let accepts = |node: &Node| node.is_ready() && node.availability != Availability::Drain;

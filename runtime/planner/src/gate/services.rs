@@ -3,11 +3,10 @@
 //! The nodes that one plan admits form a wave. Its first node records what services lack already.
 
 use kit_model::{
-    Address, Availability, Batch, Condition, GroupSpec, Node, OperationKind, Phase, ServiceGuard,
+    Address, Availability, Condition, GroupSpec, Node, OperationKind, Phase, ServiceGuard,
     TaskState,
 };
 
-use crate::facts::services::failure_on_new_nodes;
 use crate::gate::{Cause, Disruption, Gate, Harm, MemberContext};
 use crate::reconcile_state::timers::Timer;
 use crate::scheduling::budget::ServiceHealth;
@@ -54,13 +53,18 @@ impl<'s> Gate<'_, 's> {
         };
         Ok(match self.serving_node(disruption).filter(joins) {
             Some(node)
-                if !self.facts.services()?.is_empty()
-                    && self.decisions.wave.iter().all(|other| other.id != node.id) =>
+                if !self.facts.services()?.is_empty() && !self.decisions.wave.contains(node) =>
             {
                 Some(node)
             }
             _ => None,
         })
+    }
+
+    /// Returns the services that can suffer if `node` joins this plan's wave, and maybe others.
+    pub(crate) fn concerned_services(&self, node: &Node) -> StepResult<Vec<&'s ServiceHealth<'s>>> {
+        let index = self.facts.service_index()?;
+        Ok(index.around(node, self.decisions.wave.short_of_nodes()))
     }
 
     /// True if Kit guards a service, and the disruption would stop its tasks on the node.
@@ -138,6 +142,7 @@ impl<'s> Gate<'_, 's> {
         let first = self
             .decisions
             .wave
+            .nodes()
             .first()
             .and_then(|first| first.address.as_ref());
         wait_for(first.filter(|_| {
@@ -156,9 +161,9 @@ impl<'s> Gate<'_, 's> {
         let Some(node) = self.joining_node(disruption)? else {
             return Ok(());
         };
-        let services = facts.services()?;
+        let waiting = &facts.service_index()?.waiting;
         facts.check_nodes_known()?;
-        if let Some(health) = facts.service_being_placed(node, services) {
+        if let Some(health) = facts.service_being_placed(node, waiting) {
             return Err(self.over_budget(disruption, health));
         }
         let earlier = facts
@@ -170,20 +175,19 @@ impl<'s> Gate<'_, 's> {
         let other_waves = facts
             .slot_waves()
             .filter(|wave| facts.state.wave_of(&member.address) != Some(wave));
-        let others = earlier
-            .map(|(address, _)| address.clone())
-            .chain(other_waves.flat_map(Batch::addresses));
+
         let is_drained = |node: &&Node| node.is_ready() && node.availability == Availability::Drain;
         // Both machines of a removed slot are terminated together. Two slots that have drained one
         // node each would wait for each other.
         let has_begun = member.observed.nodes.iter().any(is_drained);
-        let nodes = others
-            .filter(|address| *address != member.address && !has_begun)
-            .flat_map(|address| facts.observed.member(&address).nodes.iter().copied());
-        let drained = Vec::from_iter(nodes.filter(is_drained));
-        let baseline = self.baseline(member.group, services);
-        for health in services
-            .iter()
+        let nodes = earlier
+            .flat_map(|(address, _)| facts.observed.member(address).nodes.iter())
+            .chain(other_waves.flat_map(|wave| facts.drained_in(wave)));
+        let drained = Vec::from_iter(nodes.take_while(|_| !has_begun).copied().filter(is_drained));
+        let baseline = self.baseline(member.group);
+        for health in self
+            .concerned_services(node)?
+            .into_iter()
             .filter(|health| self.is_at_stake(disruption, health))
         {
             // A task that is about to run is never excused: its sibling may be the last one that serves.
@@ -201,7 +205,7 @@ impl<'s> Gate<'_, 's> {
                 .saturating_sub(excused + health.stuck_on(&node.id))
                 + health.left_behind(&drained)
                 + facts.lost_by_promotions(health, node);
-            if !health.allows(node, &self.decisions.wave, lost) {
+            if !self.decisions.wave.allows(health, node, lost) {
                 return Err(self.over_budget(disruption, health));
             }
         }
@@ -296,7 +300,7 @@ impl<'s> Gate<'_, 's> {
         else {
             return Ok(());
         };
-        Verdict::AskPerson.refuse(self.facts.services()?.iter().find_map(|health| {
+        Verdict::AskPerson.refuse(self.concerned_services(node)?.iter().find_map(|health| {
             Some(Condition::ServiceWouldEnd {
                 why: self.why_ends(disruption, health, node)?,
                 service: health.service.name.clone(),
@@ -326,21 +330,22 @@ impl<'s> Gate<'_, 's> {
             .nodes
             .iter()
             .filter(|own| self.facts.spec.removes(own));
+        let (wave, own) = (&self.decisions.wave, own.chain([&node]));
         // An empty node may be the last place for the tasks of the others.
-        let is_needed = own
-            .clone()
-            .chain([&node])
-            .any(|node| health.tasks_on(&node.id) > 0)
-            || (health.service.fits(node) && health.service.hazard.is_none());
-        let leaving = self
-            .decisions
-            .wave
-            .iter()
-            .chain(own)
-            .map(|other| &other.id)
-            .chain([&node.id]);
-        (is_needed && health.is_guarded())
-            .then(|| health.why_ends(&leaving.collect(), self.facts.spec))?
+        let is_needed = own.clone().any(|node| health.tasks_on(&node.id) > 0)
+            || (wave.tasks_of(health) > 0
+                && health.service.fits(node)
+                && health.service.hazard.is_none());
+        let keeps_a_node = wave.nodes().len() + 1 < health.destinations().len()
+            && self
+                .facts
+                .service_index()
+                .is_ok_and(|it| !it.has_removed_nodes);
+        if !is_needed || (keeps_a_node && health.service.hazard.is_none()) || !health.is_guarded() {
+            return None;
+        }
+        let is_leaving = |it: &Node| wave.contains(it) || own.clone().any(|own| own.id == it.id);
+        health.why_ends_without(is_leaving, self.facts.spec)
     }
 
     /// A node that serves is drained before its machine ends, also if it has come back since that was
@@ -362,25 +367,16 @@ impl<'s> Gate<'_, 's> {
     }
 
     /// Returns the record with the tasks that services lacked before the wave.
-    pub(crate) fn baseline(
-        &self,
-        group: &GroupSpec,
-        services: &[ServiceHealth<'_>],
-    ) -> ServiceGuard {
+    pub(crate) fn baseline(&self, group: &GroupSpec) -> ServiceGuard {
         let mut guard = self.decisions.next_state.guard.clone();
-        if self.decisions.wave.is_empty() && self.facts.are_waves_untouched() {
+        if self.decisions.wave.nodes().is_empty() && self.facts.are_waves_untouched() {
             // A loss that an operator has allowed stays excused while the node is only paused.
             let is_paused = |node: &Node| node.availability == Availability::Pause;
             if !guard.may_end || !self.facts.swarm.nodes.iter().any(is_paused) {
                 guard.excused.clear();
             }
-            for health in services.iter().filter(|health| health.is_guarded()) {
-                let broken = self.facts.broken_tasks(health, group);
-                if broken > 0 || failure_on_new_nodes(health, self.facts.updated_nodes()).is_some()
-                {
-                    let name = &health.service.name;
-                    guard.excuse(name, broken.max(guard.excused(name).unwrap_or(0)));
-                }
+            for &(name, broken) in self.facts.shortfalls(group).iter() {
+                guard.excuse(name, broken.max(guard.excused(name).unwrap_or(0)));
             }
         }
         guard

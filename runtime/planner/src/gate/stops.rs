@@ -48,7 +48,7 @@ impl<'s> Gate<'_, 's> {
                 && !service.fits(node)
                 && may_stay(service, node, facts.spec)
         };
-        let mut services = facts.swarm.workload.services().iter();
+        let mut services = facts.stopped_services().iter();
         let stopped = services.find(|service| is_disturbed(service) || is_attracted(service));
         disruption
             .wait_if_begun()

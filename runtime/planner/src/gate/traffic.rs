@@ -212,7 +212,13 @@ impl<'s> Gate<'_, 's> {
                 && !self.is_stuck(health, disruption)
                 && self.facts.broken_tasks(health, disruption.member.group) == 0
         };
-        let rollout = self.facts.services()?.iter().find(is_rolled_out);
+        let rollout = self
+            .facts
+            .service_index()?
+            .updating
+            .iter()
+            .copied()
+            .find(is_rolled_out);
         disruption
             .wait_if_begun()
             .refuse(rollout.map(|health| Condition::RolloutRunning {

@@ -149,16 +149,13 @@ pub(super) fn pause_for_moves<'s>(
     node: &Node,
 ) -> StepResult<Option<(Availability, String)>> {
     let (facts, address, group) = (plan.facts, &member.address, member.group);
-    let mut services = facts
-        .services()?
-        .iter()
-        .filter(|_| facts.state.guard.moving);
+    let index = facts.service_index()?;
+    let mut services = index.on(node).filter(|_| facts.state.guard.moving);
     if let Some(health) = services.find(|health| health.may_arrive_on(&node.id)) {
         return Err(health.over_budget().into());
     }
-    let moving: Vec<&ServiceHealth<'_>> = facts
-        .services()?
-        .iter()
+    let moving: Vec<&ServiceHealth<'_>> = index
+        .on(node)
         .filter(|health| health.must_leave(&node.id))
         // The file may close the last other node during the move.
         .filter(|health| {

@@ -8,15 +8,17 @@ use kit_model::{
     Amount, Availability, Node, NodeId, Resources, ServiceMode, ServiceShortage, Spec,
     SwarmService, SwarmView, Task, TaskState,
 };
+use rustc_hash::FxHashMap;
 
 use crate::observation::saturating_count;
-use crate::scheduling::packing::Load;
 use crate::scheduling::placement::{grows_for, unmet_on_new_node};
 
 /// Tasks of one service, counted on the nodes that can serve.
 #[derive(Debug, Clone)]
 pub struct ServiceHealth<'a> {
     pub service: &'a SwarmService,
+    /// Its place in the result of [`service_health`].
+    pub(crate) index: usize,
     /// Its replicas. For a global service, the nodes that have a task of it and are not drained.
     pub wanted: u32,
     /// Tasks that run, healthy, on a ready node that is not drained.
@@ -26,14 +28,25 @@ pub struct ServiceHealth<'a> {
     /// Tasks that will probably run soon: they start for the first time, or Docker has yet to move
     /// them.
     pub(crate) coming: u32,
-    /// Number of wanted tasks on each node that is ready and not drained.
-    by_node: BTreeMap<&'a NodeId, u32>,
-    /// Nodes that accept its tasks.
-    destinations: Vec<&'a Node>,
+    /// Docker's latest reason for a task without a node.
+    why_unplaced: Option<&'a str>,
+    /// Docker's latest reason for a failed task.
+    why_failed: Option<&'a str>,
+    /// Its wanted tasks on each node that is ready and not drained.
+    by_node: FxHashMap<&'a NodeId, NodeTasks>,
+    /// Nodes that accept its tasks, in order of ID. Services with the same placement share them.
+    destinations: Arc<[&'a Node]>,
     /// See [`SwarmView::failing`]. Docker still gives them tasks.
     failing: &'a BTreeMap<NodeId, kit_model::Probe>,
-    /// Memory and CPUs that the tasks of all services leave on each node.
-    free: Arc<BTreeMap<&'a NodeId, Resources>>,
+    /// Memory and CPUs that the tasks of all services leave on each node that can serve.
+    free: Arc<FxHashMap<&'a NodeId, Resources>>,
+}
+
+/// Numbers of tasks of one service on one node.
+#[derive(Debug, Clone, Copy, Default)]
+struct NodeTasks {
+    wanted: u32,
+    running: u32,
 }
 
 /// Returns the health of all services except jobs. `is_lost` is true for a node whose machine is
@@ -47,24 +60,65 @@ pub fn service_health<'a>(
         return Vec::new();
     }
     let serves = |node: &&Node| node.is_ready() && node.availability != Availability::Drain;
-    let serving: BTreeMap<&NodeId, &Node> = swarm
-        .nodes
-        .iter()
-        .filter(serves)
-        .filter(|node| !is_lost(node))
-        .map(|node| (&node.id, node))
-        .collect();
-    let load = Load::new(services);
-    let free = serving
-        .iter()
-        .map(|(id, node)| (*id, load.free_on(node, node.resources)));
-    let free = Arc::new(BTreeMap::from_iter(free));
+    let mut serving = Vec::from_iter(
+        swarm
+            .nodes
+            .iter()
+            .filter(serves)
+            .filter(|node| !is_lost(node)),
+    );
+    serving.sort_by_key(|node| &node.id);
+    let free = Arc::new(free_resources(&serving, services));
+    serving.retain(|node| node.availability == Availability::Active);
+    let mut by_placement: BTreeMap<_, Arc<[&Node]>> = BTreeMap::new();
+    let health = |(index, service): (usize, &'a SwarmService)| {
+        let pinned = service.pin.as_ref().map(|pin| &pin.nodes);
+        let destinations = by_placement
+            .entry((&service.constraints, &service.eligible, pinned))
+            .or_insert_with(|| {
+                serving
+                    .iter()
+                    .copied()
+                    .filter(|it| service.fits(it))
+                    .collect()
+            });
+        ServiceHealth {
+            service,
+            index,
+            wanted: 0,
+            running: 0,
+            unplaced: 0,
+            coming: 0,
+            why_unplaced: None,
+            why_failed: None,
+            by_node: FxHashMap::default(),
+            destinations: Arc::clone(destinations),
+            failing: &swarm.failing,
+            free: Arc::clone(&free),
+        }
+        .counted()
+    };
     let long_running = services
         .iter()
         .filter(|service| service.mode != ServiceMode::Job);
-    long_running
-        .map(|service| ServiceHealth::count(service, &serving, &swarm.failing, Arc::clone(&free)))
-        .collect()
+    long_running.enumerate().map(health).collect()
+}
+
+fn free_resources<'a>(
+    nodes: &[&'a Node],
+    services: &'a [SwarmService],
+) -> FxHashMap<&'a NodeId, Resources> {
+    let mut free = FxHashMap::from_iter(nodes.iter().map(|node| (&node.id, node.resources)));
+    for task in services.iter().flat_map(|service| &service.tasks) {
+        if task.reserved != Resources::NONE
+            && task.is_wanted()
+            && task.occupies_node()
+            && let Some(left) = task.node.as_ref().and_then(|node| free.get_mut(node))
+        {
+            *left = left.without(task.reserved);
+        }
+    }
+    free
 }
 
 /// Takes room for the tasks that wait for a node, on the emptiest nodes that accept them. Docker
@@ -73,7 +127,7 @@ pub(crate) fn reserve_for_waiting_tasks(services: &mut [ServiceHealth<'_>]) {
     let Some(first) = services.first() else {
         return;
     };
-    let mut free = BTreeMap::clone(&first.free);
+    let mut free = FxHashMap::clone(&first.free);
     for health in services
         .iter()
         .filter(|health| health.service.reserved != Resources::NONE)
@@ -97,55 +151,43 @@ pub(crate) fn reserve_for_waiting_tasks(services: &mut [ServiceHealth<'_>]) {
     }
 }
 
-fn count<T>(items: impl Iterator<Item = T>) -> u32 {
-    saturating_count(items.count())
-}
-
 impl<'a> ServiceHealth<'a> {
-    fn count(
-        service: &'a SwarmService,
-        serving: &BTreeMap<&'a NodeId, &'a Node>,
-        failing: &'a BTreeMap<NodeId, kit_model::Probe>,
-        free: Arc<BTreeMap<&'a NodeId, Resources>>,
-    ) -> Self {
-        let is_serving = |task: &Task| {
-            task.node
-                .as_ref()
-                .is_some_and(|node| serving.contains_key(node))
+    fn counted(mut self) -> Self {
+        let service = self.service;
+        self.by_node
+            .reserve(service.tasks.len().min(self.free.len()));
+        service.tasks.iter().for_each(|task| self.count(task));
+        self.wanted = match service.mode {
+            ServiceMode::Replicated(replicas) => replicas,
+            ServiceMode::Global | ServiceMode::Job => saturating_count(self.by_node.len()),
         };
-        // The tasks of a global service do not move, so those of other nodes are not missed.
-        let counts = |task: &&Task| {
-            task.is_wanted() && (service.mode != ServiceMode::Global || is_serving(task))
-        };
-        let tasks = || service.tasks.iter().filter(counts);
-        let mut by_node = BTreeMap::new();
-        for node in tasks()
-            .filter(|task| is_serving(task))
-            .filter_map(|task| task.node.as_ref())
-        {
-            *by_node.entry(node).or_default() += 1;
+        self
+    }
+
+    fn count(&mut self, task: &'a Task) {
+        match (task.state, &task.error) {
+            (TaskState::Unplaced, Some(why)) => self.why_unplaced = Some(why),
+            (TaskState::Failed, Some(why)) => self.why_failed = Some(why),
+            _ => {}
         }
-        let is_coming = |task: &&Task| {
-            task.state == TaskState::Starting
-                || (task.state == TaskState::Running && !is_serving(task))
-        };
-        let accepts =
-            |node: &&Node| node.availability == Availability::Active && service.fits(node);
-        Self {
-            service,
-            wanted: match service.mode {
-                ServiceMode::Replicated(replicas) => replicas,
-                ServiceMode::Global | ServiceMode::Job => count(by_node.keys()),
-            },
-            running: count(
-                tasks().filter(|task| task.state == TaskState::Running && is_serving(task)),
-            ),
-            unplaced: count(tasks().filter(|task| task.state == TaskState::Unplaced)),
-            coming: count(tasks().filter(is_coming)),
-            by_node,
-            destinations: serving.values().copied().filter(accepts).collect(),
-            failing,
-            free,
+        let serving = task
+            .node
+            .as_ref()
+            .and_then(|node| self.free.get_key_value(node));
+        // The tasks of a global service do not move, so those of other nodes are not missed.
+        if !task.is_wanted() || (self.service.mode == ServiceMode::Global && serving.is_none()) {
+            return;
+        }
+        match task.state {
+            TaskState::Running if serving.is_some() => self.running += 1,
+            TaskState::Running | TaskState::Starting => self.coming += 1,
+            TaskState::Unplaced => self.unplaced += 1,
+            TaskState::Restarting | TaskState::Stopping | TaskState::Failed => {}
+        }
+        if let Some((node, _)) = serving {
+            let tasks = self.by_node.entry(node).or_default();
+            tasks.wanted += 1;
+            tasks.running += u32::from(task.state == TaskState::Running);
         }
     }
 
@@ -185,7 +227,17 @@ impl<'a> ServiceHealth<'a> {
     /// Number of its tasks that a drain of `node` stops.
     #[must_use]
     pub fn tasks_on(&self, node: &NodeId) -> u32 {
-        self.by_node.get(node).copied().unwrap_or(0)
+        self.by_node.get(node).map_or(0, |tasks| tasks.wanted)
+    }
+
+    /// Number of those that run.
+    pub(crate) fn running_on(&self, node: &NodeId) -> u32 {
+        self.by_node.get(node).map_or(0, |tasks| tasks.running)
+    }
+
+    /// Nodes whose drain stops some of its tasks, in no order.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &'a NodeId> {
+        self.by_node.keys().copied()
     }
 
     /// Number of its tasks that wait to start on `node`, if that fails a probe. Only a drain helps them.
@@ -193,30 +245,20 @@ impl<'a> ServiceHealth<'a> {
         if !self.failing.contains_key(node) {
             return 0;
         }
-        count(
-            self.service.tasks.iter().filter(|task| {
-                task.state == TaskState::Starting && task.node.as_ref() == Some(node)
-            }),
-        )
+        let is_stuck =
+            |task: &&Task| task.state == TaskState::Starting && task.node.as_ref() == Some(node);
+        saturating_count(self.service.tasks.iter().filter(is_stuck).count())
     }
 
     /// Returns what it lacks, with Docker's latest reason if waiting does not help.
     #[must_use]
     pub fn shortage(&self) -> ServiceShortage {
-        let error_of = |state: TaskState| {
-            self.service
-                .tasks
-                .iter()
-                .rev()
-                .filter(|task| task.state == state)
-                .find_map(|task| task.error.clone())
-        };
-        let failure = || error_of(TaskState::Failed).filter(|_| self.broken() > 0);
+        let failure = self.why_failed.filter(|_| self.broken() > 0);
         ServiceShortage {
             service: self.service.name.clone(),
             running: self.running,
             wanted: self.wanted,
-            why: error_of(TaskState::Unplaced).or_else(failure),
+            why: self.why_unplaced.or(failure).map(str::to_owned),
         }
     }
 
@@ -235,9 +277,7 @@ impl<'a> ServiceHealth<'a> {
         if !self.service.starts_first() {
             return false;
         }
-        let runs_here =
-            |task: &&Task| task.state == TaskState::Running && task.node.as_ref() == Some(node);
-        let here = count(self.service.tasks.iter().filter(runs_here));
+        let here = self.running_on(node);
         here > 0
             && self.running.saturating_sub(here) < self.wanted
             && (self.service.is_leaving(node)
@@ -283,8 +323,15 @@ impl<'a> ServiceHealth<'a> {
     }
 
     /// Nodes that accept its tasks.
-    pub(crate) fn destinations(&self) -> impl Iterator<Item = &'a Node> {
+    pub(crate) fn destinations(&self) -> impl ExactSizeIterator<Item = &'a Node> {
         self.destinations.iter().copied()
+    }
+
+    /// True if `node` is one of [`Self::destinations`].
+    pub(crate) fn is_destination(&self, node: &Node) -> bool {
+        node.availability == Availability::Active
+            && self.free.contains_key(&node.id)
+            && self.service.fits(node)
     }
 
     /// Returns a member that would get its tasks from a source, and fails a probe.
@@ -305,7 +352,7 @@ impl<'a> ServiceHealth<'a> {
     }
 
     /// Number of its tasks that `node` can hold, with those that it has.
-    fn places_on(&self, node: &Node) -> u32 {
+    pub(super) fn places_on(&self, node: &Node) -> u32 {
         if self.failing.contains_key(&node.id) {
             return self.tasks_on(&node.id);
         }
@@ -320,7 +367,7 @@ impl<'a> ServiceHealth<'a> {
             .destinations()
             .map(|node| self.tasks_on(&node.id))
             .sum();
-        self.by_node.values().sum::<u32>() - on_others
+        self.by_node.values().map(|it| it.wanted).sum::<u32>() - on_others
     }
 
     /// Number of its tasks that the nodes which `stay` can hold, and `new` nodes of unknown size.
@@ -349,54 +396,12 @@ impl<'a> ServiceHealth<'a> {
     /// Returns the number of tasks that it has lost with the `drained` nodes, and that
     /// [`Self::missing`] does not count: those of a global service.
     pub(crate) fn left_behind(&self, drained: &[&Node]) -> u32 {
-        let is_global = self.service.mode == ServiceMode::Global;
-        count(
-            drained
-                .iter()
-                .filter(|node| is_global && self.service.fits(node)),
-        )
-    }
-
-    /// True if `node` may be drained together with `wave`, while the service has already lost
-    /// `lost` tasks.
-    ///
-    /// One node alone may always be drained if nothing is lost, even with more tasks than the
-    /// budget: Kit cannot move a part of them.
-    pub(crate) fn allows(&self, node: &Node, wave: &[&Node], lost: u32) -> bool {
-        // A node that has just become ready may get its global task before the drain arrives.
-        let is_due =
-            |node: &Node| self.service.mode == ServiceMode::Global && self.service.fits(node);
-        let at_stake = |node: &Node| {
-            self.tasks_on(&node.id).max(u32::from(
-                is_due(node) && node.availability == Availability::Active,
-            ))
-        };
-        let own = at_stake(node);
-        let taken: u32 = wave.iter().map(|other| at_stake(other)).sum();
-        // Tasks that it has long lacked use none of its budget, but they serve no request either.
-        let takes_all = taken + own >= self.running && self.budget() < self.wanted;
-        if own > 0 && lost + taken > 0 && (takes_all || lost + taken + own > self.budget()) {
-            return false;
+        match self.service.mode {
+            ServiceMode::Global => {
+                saturating_count(drained.iter().filter(|it| self.service.fits(it)).count())
+            }
+            ServiceMode::Replicated(_) | ServiceMode::Job => 0,
         }
-        if wave.is_empty() || own + taken == 0 {
-            return true;
-        }
-        // With too few nodes left, the tasks crowd on one, and its drain takes them all.
-        let all = count(self.destinations());
-        let away = count(
-            wave.iter()
-                .copied()
-                .chain([node])
-                .filter(|node| self.service.fits(node)),
-        );
-        let stays = |other: &Node| other.id != node.id && wave.iter().all(|it| it.id != other.id);
-        if self.service.starts_first()
-            && (away >= all || (self.service.needs_room() && self.places(stays, 0) < self.running))
-        {
-            return false;
-        }
-        self.most_per_node(all.saturating_sub(away))
-            <= self.budget().max(self.most_per_node(all.saturating_sub(1)))
     }
 
     /// Returns why the service may end permanently if the nodes `leaving` are replaced or removed,
@@ -405,10 +410,19 @@ impl<'a> ServiceHealth<'a> {
         if !leaving.iter().any(|node| self.tasks_on(node) > 0) {
             return None;
         }
+        self.why_ends_without(|node| leaving.contains(&node.id), spec)
+    }
+
+    /// [`Self::why_ends`] for nodes of which some have its tasks.
+    pub(crate) fn why_ends_without(
+        &self,
+        is_leaving: impl Fn(&Node) -> bool,
+        spec: &Spec,
+    ) -> Option<String> {
         if let Some(hazard) = self.service.hazard {
             return Some(hazard.to_string());
         }
-        let is_removed = |node: &Node| leaving.contains(&node.id) && spec.removes(node);
+        let is_removed = |node: &Node| is_leaving(node) && spec.removes(node);
         if let ServiceMode::Replicated(replicas) = self.service.mode
             && self.destinations().any(is_removed)
             && !self.destinations().all(is_removed)
@@ -437,7 +451,7 @@ impl<'a> ServiceHealth<'a> {
         if self.service.pin.is_some()
             || self
                 .destinations()
-                .any(|node| !leaving.contains(&node.id) && !spec.removes(node))
+                .any(|node| !is_leaving(node) && !spec.removes(node))
         {
             return None;
         }
