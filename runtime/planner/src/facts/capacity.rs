@@ -10,7 +10,9 @@ use kit_model::{
 
 use crate::facts::Facts;
 use crate::observation::node_settings::has_labels;
+use crate::observation::{grouped, saturating_count};
 use crate::reconcile_state::timers::Timer;
+use crate::scheduling::budget::ServiceHealth;
 use crate::scheduling::packing::{Demand, Load, Room, Template, can_pack, can_spread, left_over};
 use crate::step::StepResult;
 
@@ -42,6 +44,7 @@ pub(crate) struct Capacity<'a> {
     removals_fit: OnceCell<bool>,
     /// The gate asks this for each node of a wave.
     stranded: OnceCell<Vec<Demand<'a>>>,
+    stranded_services: OnceCell<Vec<(&'a ServiceHealth<'a>, u32)>>,
 }
 
 impl<'s> Facts<'s> {
@@ -152,6 +155,7 @@ impl<'s> Facts<'s> {
             templates: self.spec.groups.values().map(template).collect(),
             removals_fit: OnceCell::new(),
             stranded: OnceCell::new(),
+            stranded_services: OnceCell::new(),
         }))
     }
 }
@@ -304,8 +308,21 @@ impl<'a> Capacity<'a> {
             let tasks = self
                 .replaced_tasks()
                 .filter(|task| task.service.needs_room());
-            let rooms = self.open_nodes().map(|node| self.room_on(node));
-            left_over(tasks.collect(), rooms.collect())
+            let tasks = Vec::from_iter(tasks);
+            let nodes = self.open_nodes().take_while(|_| !tasks.is_empty());
+            let rooms = nodes.map(|node| self.room_on(node)).collect();
+            left_over(tasks, rooms)
+        })
+    }
+
+    /// Returns the services of [`Self::stranded`], each with its number of those tasks.
+    pub(crate) fn stranded_services(&self) -> &[(&'a ServiceHealth<'a>, u32)] {
+        self.stranded_services.get_or_init(|| {
+            let tasks = grouped(self.stranded().iter().map(|it| (&it.service.name, it)));
+            let services = self.facts.services().unwrap_or_default().iter();
+            services
+                .filter_map(|it| Some((it, saturating_count(tasks.get(&it.service.name)?.len()))))
+                .collect()
         })
     }
 

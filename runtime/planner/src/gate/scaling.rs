@@ -30,18 +30,11 @@ impl<'s> Gate<'_, 's> {
         if node.availability == Availability::Drain {
             return Ok(());
         }
-        let mut services = facts
-            .services()?
-            .iter()
-            .filter(|health| health.is_guarded());
-        refuse(services.find_map(|health| {
+        let mut services = capacity.stranded_services().iter();
+        refuse(services.find_map(|&(health, tasks)| {
             let name = &health.service.name;
-            let own = capacity
-                .stranded()
-                .iter()
-                .filter(|task| task.service.name == *name);
-            let tasks = saturating_count(own.count());
-            let is_harmed = tasks > 0 && tasks + health.unplaced > guard.excused(name).unwrap_or(0);
+            let is_harmed =
+                health.is_guarded() && tasks + health.unplaced > guard.excused(name).unwrap_or(0);
             is_harmed.then(|| Condition::WaitingForRoom {
                 service: name.clone(),
                 tasks,

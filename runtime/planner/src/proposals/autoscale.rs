@@ -23,7 +23,7 @@ use crate::gate::{Cause, Disruption, Harm};
 use crate::observation::saturating_count;
 use crate::reconcile_state::timers::Timer;
 use crate::scheduling::data::{gaps_fit, slots_without};
-use crate::scheduling::packing::{Demand, Room};
+use crate::scheduling::packing::{Demand, FirstFit, Room};
 use crate::step::Refusal;
 
 /// Time for which a task waits before a group grows for it. `docker stack deploy` creates its
@@ -206,9 +206,10 @@ fn grow<'s>(
     let (known, mut is_due) = (rooms.len(), false);
     let mut added: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
     let mut refused: BTreeMap<&str, (u32, String)> = BTreeMap::new();
+    let mut search = FirstFit::default();
     for (task, waits) in tasks {
         let service = task.service;
-        let found = match rooms.iter().position(|room| room.takes(task)) {
+        let found = match search.position(&rooms, task) {
             Some(index) => Ok(index),
             None => add_node(capacity, task, groups, &mut added).map(|room| {
                 rooms.push(room);

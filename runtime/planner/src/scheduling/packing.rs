@@ -3,12 +3,12 @@
 //! resources are unknown here.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use itertools::Itertools as _;
 use kit_model::{
     Address, GroupSpec, Node, NodeId, Resources, ServiceMode, Spec, SwarmService, TaskState,
 };
+use rustc_hash::FxHashMap;
 
 use crate::observation::members::ObservedState;
 use crate::scheduling::placement::unmet_on_new_node;
@@ -33,7 +33,7 @@ pub(crate) struct Demand<'a> {
 /// The tasks that Docker wants to run.
 #[derive(Default)]
 pub(crate) struct Load<'a> {
-    by_node: BTreeMap<&'a NodeId, Vec<Demand<'a>>>,
+    by_node: FxHashMap<&'a NodeId, Vec<Demand<'a>>>,
     /// Tasks for which Docker has found no room.
     pub(crate) waiting: Vec<Demand<'a>>,
     /// Failed replicas that Docker has not replaced yet. It waits for the restart delay after a node
@@ -341,7 +341,8 @@ pub(crate) fn left_over<'a>(
     mut rooms: Vec<Room<'a>>,
 ) -> Vec<Demand<'a>> {
     tasks.sort_by_key(|task| Reverse(task.reserved));
-    tasks.retain(|task| !add_to_first_fit(&mut rooms, *task));
+    let mut search = FirstFit::default();
+    tasks.retain(|task| !search.add(&mut rooms, *task));
     tasks
 }
 
@@ -351,14 +352,48 @@ pub(crate) fn can_pack<'a>(tasks: Vec<Demand<'a>>, mut rooms: Vec<Room<'a>>) -> 
     let (first, others): (Vec<_>, Vec<_>) = tasks
         .into_iter()
         .partition(|task| left.iter().any(|it| it.service.name == task.service.name));
-    first
-        .into_iter()
-        .all(|task| add_to_first_fit(&mut rooms, task))
+    let mut search = FirstFit::default();
+    first.into_iter().all(|task| search.add(&mut rooms, task))
         && left_over(others, rooms).is_empty()
 }
 
-/// Returns false if no room takes the task.
-fn add_to_first_fit<'a>(rooms: &mut [Room<'a>], task: Demand<'a>) -> bool {
-    let room = rooms.iter_mut().find(|room| room.takes(task));
-    room.map(|room| room.add(task)).is_some()
+/// Search for the first room that takes a task, in rooms that only get fuller. It continues where
+/// it has ended for the last task of that kind.
+#[derive(Default)]
+pub(crate) struct FirstFit<'a> {
+    /// Reservations of the last task.
+    reserved: Resources,
+    /// Number of rooms at the start that are too full for those.
+    full: usize,
+    /// Number of rooms at the start that have refused such a task of each service.
+    refusing: FxHashMap<&'a str, usize>,
+}
+
+impl<'a> FirstFit<'a> {
+    pub(crate) fn position(&mut self, rooms: &[Room<'_>], task: Demand<'a>) -> Option<usize> {
+        if task.is_bound {
+            return None;
+        }
+        if self.reserved != task.reserved {
+            *self = Self {
+                reserved: task.reserved,
+                ..Self::default()
+            };
+        }
+        let is_full = |room: &&Room<'_>| room.free.room_for(task.reserved) == 0;
+        self.full += rooms[self.full..].iter().take_while(is_full).count();
+        let next = self.refusing.entry(&task.service.name).or_default();
+        *next = self.full.max(*next);
+        *next += rooms[*next..]
+            .iter()
+            .take_while(|it| !it.takes(task))
+            .count();
+        (*next < rooms.len()).then_some(*next)
+    }
+
+    /// Returns false if no room takes the task.
+    fn add(&mut self, rooms: &mut [Room<'a>], task: Demand<'a>) -> bool {
+        let index = self.position(rooms, task);
+        index.map(|index| rooms[index].add(task)).is_some()
+    }
 }
