@@ -117,7 +117,8 @@ impl SwarmView {
         };
         let known = BTreeSet::from_iter(self.nodes.iter().map(|node| &node.id));
         reports.retain(|node, _| known.contains(node));
-        for service in Arc::make_mut(services) {
+        let services = Arc::make_mut(services).iter_mut();
+        for service in services.filter(|it| !it.data.is_empty()) {
             // Docker deletes the tasks of a service with zero replicas.
             let has_no_history =
                 service.mode == ServiceMode::Replicated(0) && service.used_nodes.is_empty();

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use itertools::Itertools as _;
 use kit_model::{
     Address, ClusterState, ContentHash, EnsembleReport, Inventory, Machine, MachineId,
-    MachineState, Node, NodeRole, NodeState, OwnershipTags, Reachability, RevisionId, Role, Spec,
-    SwarmView, Token, Volume, VolumeState, Wording,
+    MachineState, Node, NodeId, NodeRole, NodeState, OwnershipTags, Reachability, RevisionId, Role,
+    Spec, SwarmView, Token, Volume, VolumeState, Wording,
 };
 use rustc_hash::FxHashMap;
 
@@ -27,6 +27,9 @@ pub(crate) struct ObservedState<'a> {
     pub(crate) removed: Vec<&'a Address>,
     /// IP addresses of all members, once they are needed.
     pinned_ips: OnceCell<Arc<BTreeSet<IpAddr>>>,
+    /// Services with data on each node, once `DataView` needs them: the index of each, and whether
+    /// it lives there.
+    pub(crate) data_owners: OnceCell<FxHashMap<NodeId, Vec<(usize, bool)>>>,
 }
 
 /// Observed machines, volumes and nodes of one member or slot, each in order of ID.
@@ -120,6 +123,7 @@ impl<'a> ObservedState<'a> {
             nothing: ObservedMember::default(),
             removed,
             pinned_ips: OnceCell::new(),
+            data_owners: OnceCell::new(),
         }
     }
 

@@ -7,8 +7,9 @@ use std::fmt::Display;
 use itertools::Itertools as _;
 use kit_model::{
     Address, Availability, ClusterState, DataLoss, GroupSpec, Inventory, LocalData, LossKind,
-    Machine, MachineId, Node, ServiceMode, SkippedSlots, Spec, SwarmService, SwarmView,
+    Machine, MachineId, Node, NodeId, ServiceMode, SkippedSlots, Spec, SwarmService, SwarmView,
 };
+use rustc_hash::FxHashMap;
 use serde::Serialize;
 
 use crate::observation::members::{ObservedState, Specs};
@@ -109,10 +110,34 @@ pub(crate) struct DataView<'a> {
 
 /// True if the data that `service` uses, or will use when it runs again, is on `node`.
 pub(super) fn lives_on(service: &SwarmService, node: &Node) -> bool {
+    homes_of(service).any(|home| *home == node.id)
+}
+
+fn homes_of(service: &SwarmService) -> impl Iterator<Item = &NodeId> {
     let is_stopped = service.pin.is_none() && service.task_nodes().next().is_none();
-    service.has_task_on(&node.id)
-        || service.is_pinned_to(&node.id)
-        || (is_stopped && service.used_nodes.contains(&node.id))
+    service
+        .task_nodes()
+        .chain(service.pin.iter().flat_map(|pin| pin.nodes.values()))
+        .chain(service.used_nodes.iter().take_while(move |_| is_stopped))
+}
+
+/// Returns [`ObservedState::data_owners`].
+fn data_owners(services: &[SwarmService]) -> FxHashMap<NodeId, Vec<(usize, bool)>> {
+    let mut by_node: FxHashMap<_, Vec<_>> = FxHashMap::default();
+    for (index, service) in services
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| !it.data.is_empty())
+    {
+        let copies = service.used_nodes.iter().map(|node| (node, false));
+        for (node, lives_there) in homes_of(service).map(|node| (node, true)).chain(copies) {
+            let owners = by_node.entry(node.clone()).or_default();
+            if owners.last().is_none_or(|(last, _)| *last != index) {
+                owners.push((index, lives_there));
+            }
+        }
+    }
+    by_node
 }
 
 /// True if a service without tasks has a copy on the node with its label, and `node` lacks that.
@@ -200,8 +225,8 @@ impl<'a> DataView<'a> {
                 && (is_usable || !lives_on(service, other) || service.pin.is_some())
         };
         matches!(service.mode, ServiceMode::Replicated(_))
-            && lives_on(service, node)
             && !may_stay(service, node, spec)
+            && lives_on(service, node)
             && (is_usable || is_awaited())
             && (service.has_data_per_slot()
                 || ends_with_promotion(service, node, spec)
@@ -240,13 +265,14 @@ impl<'a> DataView<'a> {
         let mut effects = Vec::from_iter(
             containers.filter_map(|container| worst_effect(&container.name, &container.data)),
         );
-        for service in swarm
-            .workload
-            .services()
-            .iter()
-            .filter(|service| !service.data.is_empty())
-        {
-            let is_home = lives_on(service, node) && !has_followed_label(service, node, swarm);
+        let services = swarm.workload.services();
+        let owners = self
+            .observed
+            .data_owners
+            .get_or_init(|| data_owners(services));
+        for &(index, lives_there) in owners.get(&node.id).into_iter().flatten() {
+            let service = &services[index];
+            let is_home = lives_there && !has_followed_label(service, node, swarm);
             if (is_home || service.used_nodes.contains(&node.id))
                 && let Some(mut effect) = worst_effect(&service.name, service.data_on(&node.id))
             {
