@@ -13,7 +13,7 @@ pub(crate) mod traffic;
 mod waves;
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +30,7 @@ use crate::facts::groups::Census;
 use crate::facts::member::{MemberContext, is_being_demoted};
 use crate::facts::service_index::ServiceIndex;
 use crate::facts::services::Shortfalls;
+use crate::facts::traffic::Proxy;
 use crate::observation::grouped;
 use crate::observation::members::{ObservedState, Specs};
 use crate::observation::quorum::Voters;
@@ -74,6 +75,9 @@ pub(crate) struct Facts<'a> {
     service_index: OnceCell<ServiceIndex<'a>>,
     stopped_services: OnceCell<Vec<&'a SwarmService>>,
     unknown_node: OnceCell<Option<&'a Node>>,
+    mesh_ports: OnceCell<BTreeSet<u16>>,
+    witnesses: OnceCell<Vec<&'a Node>>,
+    proxies: OnceCell<Vec<Proxy<'a>>>,
     are_waves_untouched: OnceCell<bool>,
     drained_in_waves: OnceCell<FxHashMap<&'a str, Vec<&'a Node>>>,
     shortfalls: RefCell<BTreeMap<Duration, Shortfalls<'a>>>,
@@ -115,6 +119,9 @@ impl<'s> Facts<'s> {
             service_index: OnceCell::new(),
             stopped_services: OnceCell::new(),
             unknown_node: OnceCell::new(),
+            mesh_ports: OnceCell::new(),
+            witnesses: OnceCell::new(),
+            proxies: OnceCell::new(),
             are_waves_untouched: OnceCell::new(),
             drained_in_waves: OnceCell::new(),
             shortfalls: RefCell::default(),

@@ -7,6 +7,7 @@ use kit_model::{
     Address, MAX_PROBED_PORTS, Node, NodeId, NodeState, ServiceMode, SwarmService, Task, TaskState,
     TrafficReport,
 };
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::facts::Facts;
 
@@ -24,6 +25,18 @@ pub(crate) enum Ports {
     Silent(u16),
 }
 
+/// A service for which [`has_host_port`] holds.
+pub(crate) struct Proxy<'a> {
+    pub(crate) service: &'a SwarmService,
+    nodes: FxHashSet<&'a NodeId>,
+}
+
+impl Proxy<'_> {
+    pub(crate) fn runs_on(&self, node: &Node) -> bool {
+        self.nodes.contains(&node.id)
+    }
+}
+
 impl<'s> Facts<'s> {
     /// True if a node is ready, and reports that it has the floating IP of its group or can take it.
     pub(crate) fn can_hold_ip(&self, node: &Node) -> bool {
@@ -32,7 +45,7 @@ impl<'s> Facts<'s> {
 
     /// True if a node can hold the floating IP, or could once Kit opens its readiness port.
     pub(crate) fn could_hold_ip(&self, node: &Node) -> bool {
-        let may_open = || !matches!(self.ports_of(node, &self.mesh_ports()), Ports::Silent(_));
+        let may_open = || !matches!(self.ports_of(node, self.mesh_ports()), Ports::Silent(_));
         node.is_ready()
             && !self.is_lost(node)
             && self
@@ -110,11 +123,43 @@ impl<'s> Facts<'s> {
 
     /// Returns the TCP ports of the routing mesh that have a running task. Empty if the services were
     /// not read.
-    pub(crate) fn mesh_ports(&self) -> BTreeSet<u16> {
+    pub(crate) fn mesh_ports(&self) -> &BTreeSet<u16> {
+        self.mesh_ports.get_or_init(|| {
+            let services = self.swarm.workload.services().iter();
+            let running = services.filter(|service| running_nodes(service).next().is_some());
+            let ports = BTreeSet::from_iter(running.flat_map(SwarmService::mesh_ports));
+            ports.into_iter().take(MAX_PROBED_PORTS).collect()
+        })
+    }
+
+    pub(crate) fn proxies(&self) -> &[Proxy<'s>] {
+        let proxy = |service| Proxy {
+            service,
+            nodes: running_nodes(service).collect(),
+        };
         let services = self.swarm.workload.services().iter();
-        let running = services.filter(|service| running_nodes(service).next().is_some());
-        let ports = BTreeSet::from_iter(running.flat_map(SwarmService::mesh_ports));
-        ports.into_iter().take(MAX_PROBED_PORTS).collect()
+        self.proxies
+            .get_or_init(|| services.filter(|it| has_host_port(it)).map(proxy).collect())
+    }
+
+    /// Returns the first possible witnesses of each group. They are enough for any node, also for
+    /// one of themselves.
+    fn possible_witnesses(&self) -> &[&'s Node] {
+        self.witnesses.get_or_init(|| {
+            let mut counts: FxHashMap<_, usize> = FxHashMap::default();
+            let is_needed = |node: &&'s Node| {
+                let count = counts
+                    .entry(node.address.as_ref().map(Address::group))
+                    .or_default();
+                let is_taken = *count <= WITNESSES
+                    && node.is_ready()
+                    && self.traffic_of(node).is_some()
+                    && !self.is_new(node);
+                *count += usize::from(is_taken);
+                is_taken
+            };
+            self.swarm.nodes.iter().filter(is_needed).collect()
+        })
     }
 
     /// True if an open operation has created the machine of a node.
@@ -127,12 +172,11 @@ impl<'s> Facts<'s> {
     /// and always a manager.
     pub(crate) fn witnesses(&self, node: &Node) -> Vec<&'s Node> {
         let group = node.address.as_ref().map(Address::group);
-        let others = self.swarm.nodes.iter().filter(|other| {
-            other.id != node.id
-                && other.is_ready()
-                && self.traffic_of(other).is_some()
-                && !self.is_new(other)
-        });
+        let others = self
+            .possible_witnesses()
+            .iter()
+            .copied()
+            .filter(|other| other.id != node.id);
         let peers = others
             .clone()
             .filter(|other| other.address.as_ref().map(Address::group) == group);

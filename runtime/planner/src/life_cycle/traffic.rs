@@ -9,20 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use kit_model::{
-    Availability, Condition, GroupSpec, Node, NodeId, Operation, SwarmService, TrafficPlan,
-    Workload,
+    Availability, Condition, GroupSpec, Node, NodeId, Operation, TrafficPlan, Workload,
 };
 
 use crate::builder::PlanBuilder;
 use crate::facts::Facts;
 use crate::facts::member::MemberContext;
-use crate::facts::traffic::{Ports, has_host_port, running_nodes};
+use crate::facts::traffic::{Ports, Proxy};
 use crate::reconcile_state::timers::Timer;
 use crate::step::{StepResult, wait_until};
-
-fn runs(service: &SwarmService, node: &Node) -> bool {
-    running_nodes(service).any(|id| *id == node.id)
-}
 
 /// Waits until the published ports answer on the new node of a member. Returns the failure once
 /// a port has been silent for the whole time. A node that does not report passes after half a minute.
@@ -33,7 +28,7 @@ pub(super) fn port_failure<'s>(
 ) -> StepResult<Option<String>> {
     let policy = facts.policy;
     let state = match facts.services() {
-        Ok(_) => facts.ports_of(node, &facts.mesh_ports()),
+        Ok(_) => facts.ports_of(node, facts.mesh_ports()),
         Err(_) => Ports::Unknown,
     };
     match state {
@@ -81,7 +76,7 @@ pub(crate) fn plan_traffic(plan: &PlanBuilder<'_>) -> TrafficPlan {
         machines.any(|machine| machine.ip == Some(*ip))
     };
     let mut orders = TrafficPlan {
-        ports: facts.mesh_ports(),
+        ports: facts.mesh_ports().clone(),
         pulls: plan.pulls.clone(),
         taken_ips: facts.spec.floating_ips().filter(is_taken).collect(),
         uses_legacy_vrrp: legacy_vrrp(facts),
@@ -195,24 +190,28 @@ fn has_better_peer(plan: &PlanBuilder<'_>, node: &Node) -> bool {
         return leaves_load_balancer(facts, node);
     };
     facts.reads_tasks.set(true);
-    let services = facts.swarm.workload.services().iter();
-    let proxies = Vec::from_iter(services.filter(|service| has_host_port(service)));
+    let proxies = facts.proxies();
     let is_active = node.availability == Availability::Active;
     let failure = |it: &Node| facts.swarm.failing.get(&it.id);
     let serves_more = |peer: &Node| {
         let only_on = |one, other| {
             let services = proxies.iter();
-            services.filter(move |service| runs(service, one) && !runs(service, other))
+            services.filter(move |service| service.runs_on(one) && !service.runs_on(other))
         };
         let has_all = only_on(node, peer).next().is_none();
         match (facts.fails_requests(node), facts.fails_requests(peer)) {
             (false, true) => !is_active && only_on(peer, node).next().is_some(),
             _ if !is_active => true,
-            (true, false) => has_all || proxies.iter().any(|it| runs(it, node) && runs(it, peer)),
+            (true, false) => {
+                has_all
+                    || proxies
+                        .iter()
+                        .any(|it| it.runs_on(node) && it.runs_on(peer))
+            }
             _ => {
                 has_all
                     && (failure(peer) < failure(node)
-                        || only_on(peer, node).any(|service| service.fits(node)))
+                        || only_on(peer, node).any(|it| it.service.fits(node)))
             }
         }
     };
@@ -247,14 +246,13 @@ fn leaves_load_balancer(facts: &Facts<'_>, node: &Node) -> bool {
 /// operation does not run yet.
 fn lacks_host_port<'s>(facts: &'s Facts<'s>, node: &Node, operation: &Operation) -> bool {
     let guard = &facts.state.guard;
-    let is_missing = |service: &SwarmService| {
-        has_host_port(service)
-            && service.fits(node)
-            && guard.excused(&service.name).is_none()
-            && !runs(service, node)
+    let is_missing = |proxy: &Proxy<'_>| {
+        proxy.service.fits(node)
+            && guard.excused(&proxy.service.name).is_none()
+            && !proxy.runs_on(node)
     };
     operation.availability.unwrap_or(node.availability) == Availability::Active
-        && facts.swarm.workload.services().iter().any(is_missing)
+        && facts.proxies().iter().any(is_missing)
 }
 
 /// Decides whether a readiness port opens.
