@@ -24,7 +24,7 @@ const MAX_ERROR_BYTES: usize = 3 << 10;
 const KEY_CHARS: usize = 12;
 
 /// Short hash of the name of an image, the same for each spelling of that name.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ImageKey(String);
 
 /// Report of a node about its images.

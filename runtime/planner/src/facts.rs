@@ -39,6 +39,7 @@ use crate::reconcile_state::{Absence, Reboot, ReconcileState};
 use crate::repair::leader_request;
 use crate::scheduling::budget::ServiceHealth;
 use crate::scheduling::data_moves::DataMove;
+use crate::scheduling::images::StayingNodes;
 use crate::step::{StepResult, outcome_unknown, wait_until};
 
 /// Everything that one planning run knows before it decides anything. It is read only.
@@ -75,6 +76,7 @@ pub(crate) struct Facts<'a> {
     service_index: OnceCell<ServiceIndex<'a>>,
     stopped_services: OnceCell<Vec<&'a SwarmService>>,
     unknown_node: OnceCell<Option<&'a Node>>,
+    staying_nodes: OnceCell<StayingNodes<'a>>,
     mesh_ports: OnceCell<BTreeSet<u16>>,
     witnesses: OnceCell<Vec<&'a Node>>,
     proxies: OnceCell<Vec<Proxy<'a>>>,
@@ -119,6 +121,7 @@ impl<'s> Facts<'s> {
             service_index: OnceCell::new(),
             stopped_services: OnceCell::new(),
             unknown_node: OnceCell::new(),
+            staying_nodes: OnceCell::new(),
             mesh_ports: OnceCell::new(),
             witnesses: OnceCell::new(),
             proxies: OnceCell::new(),

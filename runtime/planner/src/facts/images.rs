@@ -8,7 +8,9 @@ use kit_model::{
 
 use crate::facts::Facts;
 use crate::reconcile_state::timers::Timer;
-use crate::scheduling::images::{Departure, Fallback, Image, ImageOutlook, failed_pull};
+use crate::scheduling::images::{
+    Departure, Fallback, Image, ImageOutlook, StayingNodes, failed_pull,
+};
 
 /// Maximum number of nodes in a pin for an image. Each costs two writes of its labels.
 const MAX_PINNED_NODES: usize = 16;
@@ -24,6 +26,12 @@ impl<'s> Facts<'s> {
             it.phase == Phase::Evict
                 || (it.phase == Phase::Drain && node.generation < Some(it.generation))
         })
+    }
+
+    fn staying_nodes(&self) -> &StayingNodes<'s> {
+        let nodes = self.swarm.nodes.iter().filter(|it| !self.is_departing(it));
+        self.staying_nodes
+            .get_or_init(|| StayingNodes::new(self.data(), nodes))
     }
 
     /// Returns the outlooks for the tasks that `node` has yet to lose. See [`Departure::ends`].
@@ -42,13 +50,11 @@ impl<'s> Facts<'s> {
             },
             self.member(address),
         );
-        self.services()
-            .unwrap_or_default()
-            .iter()
+        self.service_index()
+            .into_iter()
+            .flat_map(|index| index.on(node))
             .filter(|health| ends || self.evicts(&member, node, health.service))
-            .filter_map(|health| {
-                departure.outlook(health, self.data(), |other| !self.is_departing(other))
-            })
+            .filter_map(|health| departure.outlook(health, self.staying_nodes()))
             .collect()
     }
 

@@ -3,9 +3,13 @@
 //!
 //! The gate and the forecast both ask [`Departure::outlook`].
 
+use std::cell::{OnceCell, RefCell};
+
 use itertools::Itertools as _;
 use kit_model::{Address, ImageKey, Node, NodeId, ServiceMode, SwarmService, SwarmView, TaskState};
+use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::observation::grouped;
 use crate::scheduling::budget::ServiceHealth;
 use crate::scheduling::data::DataView;
 use crate::scheduling::placement::may_stay;
@@ -19,6 +23,29 @@ pub(crate) struct Image<'a> {
     service: &'a SwarmService,
     swarm: &'a SwarmView,
     key: ImageKey,
+    /// Nodes on which the service runs.
+    running: FxHashSet<&'a NodeId>,
+}
+
+/// The nodes that keep their tasks during some departures. All of those share the work here.
+pub(crate) struct StayingNodes<'a> {
+    view: DataView<'a>,
+    /// Those with the fewest tasks come first.
+    by_load: Vec<&'a Node>,
+    by_id: FxHashMap<&'a NodeId, &'a Node>,
+    by_image: OnceCell<FxHashMap<&'a ImageKey, Vec<&'a Node>>>,
+    /// By [`ServiceHealth::index`].
+    targets: RefCell<FxHashMap<usize, Targets<'a>>>,
+}
+
+/// Nodes that could get the tasks of a service. Each list has one more than a departure needs,
+/// because its own node may be among them.
+struct Targets<'a> {
+    image: Image<'a>,
+    /// Those that Docker prefers.
+    likely: Vec<&'a Node>,
+    /// Some that have the image, and fail no probe.
+    prepared: Vec<&'a Node>,
 }
 
 /// A node that is about to lose its tasks.
@@ -54,22 +81,26 @@ pub(crate) enum Fallback {
 
 impl<'a> Image<'a> {
     pub(crate) fn of(service: &'a SwarmService, swarm: &'a SwarmView) -> Self {
+        let running = service
+            .tasks
+            .iter()
+            .filter(|it| it.state == TaskState::Running);
         Self {
             service,
             swarm,
             key: ImageKey::of(&service.image),
+            running: running.filter_map(|task| task.node.as_ref()).collect(),
         }
     }
 
     /// True if a node is known to have it.
     pub(crate) fn is_on(&self, node: &NodeId) -> bool {
-        let mut tasks = self.service.tasks.iter();
-        self.swarm
-            .images
-            .get(node)
-            .is_some_and(|it| it.present.contains(&self.key))
-            || tasks
-                .any(|task| task.state == TaskState::Running && task.node.as_ref() == Some(node))
+        self.running.contains(node)
+            || self
+                .swarm
+                .images
+                .get(node)
+                .is_some_and(|it| it.present.contains(&self.key))
     }
 
     /// Returns the nodes that have it, and fit its service.
@@ -113,15 +144,80 @@ pub(crate) fn failed_pull(service: &SwarmService, node: &Node, why: &str) -> Str
     format!("{name} cannot pull {} ({why})", service.image_name())
 }
 
+impl<'a> StayingNodes<'a> {
+    pub(crate) fn new(view: DataView<'a>, nodes: impl Iterator<Item = &'a Node>) -> Self {
+        let mut by_load = Vec::from_iter(nodes);
+        by_load.sort_by_key(|node| &node.id);
+        by_load.sort_by_key(|node| node.running_tasks);
+        Self {
+            view,
+            by_id: by_load.iter().map(|node| (&node.id, *node)).collect(),
+            by_load,
+            by_image: OnceCell::new(),
+            targets: RefCell::default(),
+        }
+    }
+
+    fn targets_of(&self, health: &ServiceHealth<'a>) -> Targets<'a> {
+        let (service, observed) = (health.service, self.view.observed);
+        let image = Image::of(service, observed.swarm);
+        // Docker knows nothing of probes.
+        let is_failing = |node: &Node| observed.swarm.failing.contains_key(&node.id);
+        let is_target = |node: &&Node| {
+            service.mode != ServiceMode::Global
+                && health.is_destination(node)
+                && (health.places_on(node) > health.tasks_on(&node.id) || is_failing(node))
+                && may_stay(service, node, observed.spec)
+        };
+        // The order of Docker's scheduler (swarmkit, `scheduleTaskGroup`).
+        let targets = || self.by_load.iter().copied().filter(is_target);
+        let unused = targets().filter(|node| health.tasks_on(&node.id) == 0);
+        let mut likely = Vec::from_iter(unused.take(ASKED_NODES + 1));
+        if likely.len() <= ASKED_NODES {
+            let order = |node: &&'a Node| (health.tasks_on(&node.id), node.running_tasks, &node.id);
+            likely = targets()
+                .k_smallest_by_key(ASKED_NODES + 1, order)
+                .collect();
+        }
+        let running = image.running.iter().filter_map(|id| self.by_id.get(id));
+        let reporting = std::iter::once_with(|| self.by_image().get(&image.key))
+            .flatten()
+            .flatten();
+        let prepared = running
+            .chain(reporting)
+            .copied()
+            .filter(|node| is_target(node) && !is_failing(node))
+            .dedup_by(|one, other| one.id == other.id)
+            .take(likely.len().min(2))
+            .collect();
+        Targets {
+            image,
+            likely,
+            prepared,
+        }
+    }
+
+    fn by_image(&self) -> &FxHashMap<&'a ImageKey, Vec<&'a Node>> {
+        let images = |node: &'a Node| {
+            let report = self.view.observed.swarm.images.get(&node.id);
+            report
+                .into_iter()
+                .flat_map(|it| &it.present)
+                .map(move |key| (key, node))
+        };
+        self.by_image
+            .get_or_init(|| grouped(self.by_load.iter().copied().flat_map(images)))
+    }
+}
+
 impl<'a> Departure<'a> {
     /// Returns the outlook for a service whose tasks the departure stops. `None` if it needs no registry.
-    /// `stays` is false for the nodes that lose their tasks at the same time.
     pub(crate) fn outlook(
         self,
         health: &ServiceHealth<'a>,
-        view: DataView<'a>,
-        stays: impl Fn(&Node) -> bool,
+        staying: &StayingNodes<'a>,
     ) -> Option<ImageOutlook<'a>> {
+        let view = staying.view;
         let (service, swarm, spec) = (health.service, view.observed.swarm, view.observed.spec);
         if !health.is_guarded()
             || health.tasks_on(&self.node.id) == 0
@@ -129,26 +225,23 @@ impl<'a> Departure<'a> {
         {
             return None;
         }
-        let image = Image::of(service, swarm);
+        let mut known = staying.targets.borrow_mut();
+        let Targets {
+            image,
+            likely,
+            prepared,
+        } = known
+            .entry(health.index)
+            .or_insert_with(|| staying.targets_of(health));
         let fits = may_stay(service, self.node, spec);
         let keeps_image = !self.ends || view.keeps_docker_data(self.address);
         // A task with data waits for its node in any case, and one without its image has nothing to lose.
         if (fits && keeps_image && service.has_data()) || !image.is_on(&self.node.id) {
             return None;
         }
-        let is_other = |node: &&Node| node.id != self.node.id && stays(node);
-        // Docker knows nothing of probes.
-        let is_failing = |node: &&Node| swarm.failing.contains_key(&node.id);
-        let targets = Vec::from_iter(
-            health
-                .destinations_with_room()
-                .chain(health.destinations().filter(is_failing))
-                .filter(is_other)
-                .filter(|node| {
-                    service.mode != ServiceMode::Global && may_stay(service, node, spec)
-                }),
-        );
-        if targets.is_empty() {
+        let is_other =
+            |node: &&Node| node.id != self.node.id && staying.by_id.contains_key(&node.id);
+        if !likely.iter().any(is_other) {
             // The next machine of this node must pull it.
             let is_last_copy = fits
                 && !keeps_image
@@ -161,24 +254,14 @@ impl<'a> Departure<'a> {
                 .ask(vec![self.node], Fallback::Nowhere)
                 .filter(|_| is_last_copy);
         }
-        let fallback = if targets
-            .iter()
-            .any(|node| !is_failing(node) && image.is_on(&node.id))
-        {
+        let fallback = if prepared.iter().any(is_other) {
             Fallback::OtherNode
         } else if self.ends && fits && keeps_image {
             Fallback::OwnNode
         } else {
             Fallback::Nowhere
         };
-        // The order of Docker's scheduler (swarmkit, `scheduleTaskGroup`).
-        let likely = targets.into_iter().k_smallest_by_key(ASKED_NODES, |node| {
-            (
-                health.tasks_on(&node.id),
-                node.running_tasks,
-                node.id.clone(),
-            )
-        });
+        let likely = likely.iter().copied().filter(is_other).take(ASKED_NODES);
         image.ask(
             likely
                 .filter(|node| image.is_missing_on(&node.id))

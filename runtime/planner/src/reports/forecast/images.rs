@@ -9,7 +9,7 @@ use crate::reports::forecast::services::{
 };
 use crate::scheduling::budget::service_health;
 use crate::scheduling::data::DataView;
-use crate::scheduling::images::{Departure, Fallback};
+use crate::scheduling::images::{Departure, Fallback, StayingNodes};
 use crate::scheduling::placement::new_nodes;
 
 impl ServiceForecast {
@@ -32,6 +32,7 @@ impl ServiceForecast {
                 node.availability = former.availability;
             }
         }
+        let staying = StayingNodes::new(view, open.nodes.iter().filter(|it| !spec.removes(it)));
         for health in service_health(&open, open.workload.services(), |_| false) {
             let service = health.service;
             for node in &after.nodes {
@@ -46,7 +47,7 @@ impl ServiceForecast {
                     address,
                     ends,
                 }
-                .outlook(&health, view, |other| !spec.removes(other));
+                .outlook(&health, &staying);
                 let Some(outlook) = outlook.filter(|it| it.fallback != Fallback::OtherNode) else {
                     continue;
                 };
