@@ -117,7 +117,13 @@ impl View {
         self.swarm.as_ref().map_or(&[], |swarm| &swarm.nodes)
     }
 
-    /// Returns those of a member or slot.
+    /// Returns one of them. They are in order of ID.
+    pub(crate) fn node(&self, id: &NodeId) -> Option<&Node> {
+        let nodes = self.nodes();
+        nodes.get(nodes.binary_search_by_key(&id, |node| &node.id).ok()?)
+    }
+
+    /// Returns the nodes of a member or slot.
     pub(crate) fn nodes_of<'a>(&'a self, address: &'a Address) -> impl Iterator<Item = &'a Node> {
         self.swarm.iter().flat_map(|swarm| swarm.nodes_of(address))
     }

@@ -214,11 +214,8 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
     }
     // A node that the Swarm reported as down may return while the request is on its way, and a new
     // one may join.
-    let mut seen = view_of(input, sent).nodes().iter();
-    if seen
-        .find(|seen| seen.id == node.id)
-        .is_none_or(|seen| seen.state == NodeState::Down)
-    {
+    let seen = view_of(input, sent).node(&node.id);
+    if seen.is_none_or(|seen| seen.state == NodeState::Down) {
         return Ok(());
     }
     let group = input.planned_spec().and_then(|spec| spec.group_of(address));

@@ -60,8 +60,7 @@ pub(super) fn i10(input: &CheckInput<'_>) -> CheckResult {
         && !input.history.tokens.contains_key(&request.token)
     {
         let address = &request.address;
-        let mut listed = inventory.machines_of(address).peekable();
-        let is_unlisted = listed.peek().is_none();
+        let mut listed = inventory.machines_of(address);
         // An incomplete listing proves only what it shows: a terminated machine.
         if !inventory.complete
             && !listed.any(|machine| machine.state.is_terminal())
@@ -72,10 +71,10 @@ pub(super) fn i10(input: &CheckInput<'_>) -> CheckResult {
             ));
         }
         // Without strong consistency, two complete listings must lack the machine.
-        if is_unlisted
-            && !inventory.strong
+        if !inventory.strong
             && input.history.created.contains(address)
             && !view.seen_dead.contains(address)
+            && inventory.machines_of(address).next().is_none()
         {
             let since = view
                 .absent_since

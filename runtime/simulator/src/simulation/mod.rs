@@ -550,6 +550,8 @@ impl Simulation {
             Event::Observed(_, seen) => seen.inventory.clone().and_then(Result::ok),
             _ => None,
         };
+        // The orders have an entry for each node, and the answer to a request changes none.
+        let keeps_orders = matches!(event, Event::Called(..));
         let effects = running.reconciler.handle(event, now);
         let differs = former.and_then(|(former, event)| {
             controller::check_determinism(
@@ -596,7 +598,9 @@ impl Simulation {
         for effect in effects {
             self.perform(member, effect);
         }
-        self.publish_orders(member);
+        if !keeps_orders {
+            self.publish_orders(member);
+        }
     }
 
     /// State for the invariants after an event.
