@@ -672,6 +672,10 @@ impl Simulation {
         if let Some(order) = orders.find(|order| order.is_order()) {
             return Some(format!("{} waits for its new machine", order.address()));
         }
+        // A batch has several events for each machine, and the checks below read all nodes.
+        if let Some(batch) = state.batches.first() {
+            return Some(format!("{} has an open batch", batch.group));
+        }
         if let Some(service) = self.scheduler.starting_service() {
             return Some(format!("a task of service {service} is starting"));
         }
@@ -687,9 +691,6 @@ impl Simulation {
         }
         if let Some(what) = self.unfinished_scaling() {
             return Some(what);
-        }
-        if let Some(batch) = state.batches.first() {
-            return Some(format!("{} has an open batch", batch.group));
         }
         let mut addresses = wanted.groups.values().flat_map(|group| group.addresses());
         if let Some(address) = addresses.find(|address| !self.is_healthy(address)) {
