@@ -17,7 +17,7 @@ use kit_model::{
     LeaderDetector, Leadership, Level, Now, Observation, Outcome, Policy, Provider, Report,
     RevisionId, Spec, StateStore, StateVersion, StoreError, SwarmControl, SwarmView, Versioned,
 };
-use kit_planner::{LeaseGuard, Reconciler};
+use kit_planner::{LeaseGuard, Reconciler, RequestPace};
 use kit_swarm::failpoints::{Point, fail_point};
 use kit_system::clock::Clock;
 use kit_system::event_log::{EventLog, EventRecord, EventSink, report};
@@ -255,6 +255,7 @@ impl Controller {
             reconcile.in_scope(|| debug!(effects = effects.len(), "reconciled"));
             // Before any effect starts, because this gate admits the requests.
             executor.publish(reconciler.lease_guard());
+            *executor.pace.lock() = reconciler.pace();
             self.context
                 .host
                 .set_traffic_plan(reconciler.traffic_plan());
@@ -400,17 +401,15 @@ pub struct Context {
     pub clock: Arc<dyn Clock>,
 }
 
-/// Maximum number of simultaneous requests: within the limits of providers, and enough for a full
-/// batch during one lease.
-const MAX_CALLS: usize = 10;
-
 /// Executor of one controller.
 pub(crate) struct Executor {
     context: Context,
     state: Arc<StateDirectory>,
     policy: Policy,
     lease_guard: Mutex<LeaseGuard>,
+    /// A request takes more permits at a lower `pace`.
     calls: Semaphore,
+    pace: Mutex<RequestPace>,
     /// IP addresses of members in all revisions that were read. Listings show who uses them.
     ips: Mutex<BTreeSet<IpAddr>>,
     /// Version of the cluster state in the cache.
@@ -434,7 +433,8 @@ impl Executor {
             state,
             policy,
             lease_guard: Mutex::new(LeaseGuard::Closed),
-            calls: Semaphore::new(MAX_CALLS),
+            calls: Semaphore::new(RequestPace::MAX_IN_FLIGHT as usize),
+            pace: Mutex::default(),
             ips: Mutex::new(BTreeSet::new()),
             cached: Mutex::new(None),
             uid: Mutex::new(uid),
@@ -739,7 +739,8 @@ impl Executor {
         let Some(uid) = self.uid.lock().clone() else {
             return not_sent("the cluster's ID is not known yet");
         };
-        let Ok(_turn) = self.calls.acquire().await else {
+        let permits = RequestPace::MAX_IN_FLIGHT / self.pace.lock().in_flight();
+        let Ok(_turn) = self.calls.acquire_many(permits).await else {
             return not_sent("the controller is stopping");
         };
         fail_point(Point::CallToSend, call.action.verb());

@@ -68,7 +68,7 @@ pub struct Policy {
     /// Maximum number of open batches, so that they fit into the cluster state.
     pub max_batches: usize,
     /// Maximum number of requests in one lease. At 100 ms each and ten at a time, they need half of
-    /// it.
+    /// it. A leader raises both numbers while its provider accepts all requests.
     pub max_requests: usize,
     /// First pause after a temporary error.
     pub backoff: Duration,

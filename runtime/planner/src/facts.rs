@@ -154,6 +154,11 @@ impl<'s> Facts<'s> {
         self.timer(Duration::from_millis(1), Duration::ZERO);
     }
 
+    /// Returns the number of requests that fit into the next lease.
+    pub(crate) fn max_requests(&self) -> usize {
+        self.reconcile_state.pace.max_requests(self.policy)
+    }
+
     /// Returns the text for the platform: `machines` in a cloud, and `hosts` on existing hosts.
     pub(crate) fn words<'t>(&self, machines: &'t str, hosts: &'t str) -> &'t str {
         self.inventory.wording().choose(machines, hosts)

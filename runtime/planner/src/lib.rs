@@ -63,6 +63,7 @@ pub use operator::{
 pub use plan::plan;
 pub use proposals::ensemble::{membership, memberships};
 pub use reconcile_state::ReconcileState;
+pub use reconcile_state::pace::RequestPace;
 pub use reconcile_state::retries::RetryTracker;
 pub use reconciler::Reconciler;
 pub use reconciler::lease_guard::LeaseGuard;

@@ -1,5 +1,6 @@
 //! State that the leader keeps between observations. A new leader starts with an empty one.
 
+pub(crate) mod pace;
 pub(crate) mod retries;
 pub(crate) mod timers;
 
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::observation::members::{MemberHealth, NodeHealth, ObservedState};
 use crate::observation::quorum::{EnsemblePeers, leaving_ensemble_members, updated_manager};
+use crate::reconcile_state::pace::RequestPace;
 use crate::reconcile_state::retries::RetryTracker;
 use crate::reconcile_state::timers::{Timer, Timers};
 use crate::scheduling::budget::service_health;
@@ -55,6 +57,7 @@ pub struct ReconcileState {
     node_requests: BTreeMap<NodeId, (u64, BootInstant)>,
     #[serde(rename = "attempts")]
     pub(crate) retries: RetryTracker,
+    pub(crate) pace: RequestPace,
     /// Creations that may still take effect.
     #[serde(rename = "unknown")]
     unconfirmed: BTreeMap<Address, BootInstant>,
@@ -823,6 +826,7 @@ impl ReconcileState {
                 && state.wave_of(address).is_none()
         };
         self.retries.forget(is_done, now, policy);
+        self.pace.expire(now);
         self.unavailable
             .retain(|_, (since, _)| now.since(*since) < UNAVAILABLE_FOR);
     }
@@ -851,6 +855,7 @@ impl ReconcileState {
 
     /// Records the result of a request.
     pub fn answered(&mut self, call: &Call, outcome: &Outcome, now: Now, policy: &Policy) {
+        self.pace.answered(&call.action, outcome);
         if matches!(outcome, Outcome::Unknown(_)) {
             self.unanswered_at = now.boot;
             if let Action::SetAvailability { node, version, .. }

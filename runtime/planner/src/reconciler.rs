@@ -21,6 +21,7 @@ use kit_model::{
 
 use crate::observation::members::Specs;
 use crate::reconcile_state::ReconcileState;
+use crate::reconcile_state::pace::RequestPace;
 use crate::reconciler::lease_guard::LeaseGuard;
 use crate::reconciler::quorum_recovery::QuorumLoss;
 use crate::reconciler::reports::report;
@@ -156,6 +157,15 @@ impl Reconciler {
     #[must_use]
     pub const fn lease_guard(&self) -> LeaseGuard {
         self.lease_guard
+    }
+
+    /// Limits of the requests. The driver reads them after each [`Self::handle`].
+    #[must_use]
+    pub fn pace(&self) -> RequestPace {
+        self.reconcile_state
+            .as_ref()
+            .map(|it| it.pace)
+            .unwrap_or_default()
     }
 
     /// Limits and waiting times.
@@ -362,7 +372,8 @@ impl Reconciler {
         if machines < MANY_MACHINES {
             Duration::ZERO
         } else {
-            (machines * PAUSE_PER_MACHINE).min(MAX_PAUSE)
+            let longest = (MAX_PAUSE / self.pace().factor()).max(PAUSE_AT_FULL_PACE);
+            (machines * PAUSE_PER_MACHINE).min(longest)
         }
     }
 }
@@ -374,3 +385,7 @@ const PAUSE_PER_MACHINE: Duration = Duration::from_millis(2);
 
 /// Longest such pause. The leader notices the loss of another manager that much later.
 const MAX_PAUSE: Duration = Duration::from_secs(20);
+
+/// Longest such pause while the provider accepts the most requests. A listing of 10,000 machines
+/// takes the leader a second of CPU time.
+const PAUSE_AT_FULL_PACE: Duration = Duration::from_secs(5);

@@ -6,6 +6,7 @@ mod creation;
 mod data;
 mod data_moves;
 mod drawn;
+mod large_waves;
 mod mutations;
 mod regressions;
 mod restores;

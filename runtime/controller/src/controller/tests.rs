@@ -297,7 +297,7 @@ async fn concurrent_requests_are_limited() {
             .into_iter()
             .all(|event| outcome(event) == Outcome::Done)
     );
-    assert_eq!(world.most.load(Ordering::SeqCst), MAX_CALLS);
+    assert_eq!(world.most.load(Ordering::SeqCst), 10);
     assert_eq!(world.sent.load(Ordering::SeqCst), 64);
 }
 

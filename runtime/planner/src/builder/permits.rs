@@ -36,7 +36,7 @@ impl<'s> PlanBuilder<'s> {
 
     fn push(&mut self, address: &Address, action: Action, why: impl Into<String>) -> StepResult {
         let facts = self.facts;
-        if self.steps.len() >= facts.policy.max_requests {
+        if self.steps.len() >= facts.max_requests() {
             return Err(Condition::TooManyOperations.into());
         }
         facts

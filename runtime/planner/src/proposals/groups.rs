@@ -310,7 +310,7 @@ fn create_slots<'s>(
     empty: &[MemberContext<'s>],
 ) -> StepResult {
     let facts = plan.facts;
-    let room = facts.policy.max_requests.saturating_sub(plan.steps.len());
+    let room = facts.max_requests().saturating_sub(plan.steps.len());
     if empty.is_empty() || room == 0 {
         return Ok(());
     }

@@ -309,7 +309,7 @@ impl Reconciler {
         now: Now,
         out: &mut Vec<Effect>,
     ) {
-        let wording = self.wording();
+        let (wording, pace) = (self.wording(), self.pace());
         let Some(requests) = &mut self.requests else {
             return;
         };
@@ -337,6 +337,13 @@ impl Reconciler {
                 .answered(&call, outcome, now, &self.policy);
         } else if let Some(reconcile_state) = &mut self.reconcile_state {
             reconcile_state.answered(&call, outcome, now, &self.policy);
+            if reconcile_state.pace.factor() < pace.factor() {
+                // Thousands of further requests would only use up the provider's limit.
+                self.lease_guard = LeaseGuard::Closed;
+            }
+            if requests.calls.is_empty() {
+                reconcile_state.pace.end_lease(now);
+            }
         }
         if requests.calls.is_empty() {
             // The time that the requests took counts as a pause.
@@ -344,7 +351,7 @@ impl Reconciler {
                 .last
                 .planned
                 .map_or(Duration::ZERO, |planned| now.since(planned.boot));
-            let has_more = self.last.plan.steps.len() >= self.policy.max_requests;
+            let has_more = self.last.plan.steps.len() >= pace.max_requests(&self.policy);
             let pause = if requests.is_urgent || has_more {
                 Duration::ZERO
             } else {

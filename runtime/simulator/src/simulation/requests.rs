@@ -19,9 +19,6 @@ use crate::history::{self, Actor, Creation, Disruption, SentCall, View, Write};
 use crate::invariants::{disruption, token_of};
 use crate::run::TimelineActor;
 
-/// Maximum number of requests at the same time, as in the production driver.
-const MAX_IN_FLIGHT: usize = 10;
-
 /// Usual latency of Docker on the same machine.
 const LOCAL_LATENCY: Duration = Duration::from_millis(8);
 /// Usual time to stop or start Docker.
@@ -333,7 +330,7 @@ impl Simulation {
             return;
         };
         running.calls.push_back(call);
-        if running.in_flight < MAX_IN_FLIGHT {
+        if running.in_flight < running.reconciler.pace().in_flight() as usize {
             running.in_flight += 1;
             self.sign_next(member);
         }
