@@ -7,6 +7,7 @@
 mod data;
 mod data_moves;
 mod load;
+mod new_tasks;
 mod ports;
 mod restores;
 mod scaling;
@@ -16,10 +17,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_model::{
-    Action, Address, Amount, Availability, Constraint, DrainHazard, ErrorClass, NODE_LABELS, Node,
+    Action, Address, Amount, Availability, Constraint, ErrorClass, NODE_LABELS, Node,
     NodeAttributes, NodeId, NodeRole, NodeState, OperationKind, Outcome, Phase, Resources,
-    ServiceChange, ServiceMode, SwarmService, SwarmView, TaskState, Timestamp, Workload,
+    ServiceChange, SwarmService, SwarmView, TaskState, Timestamp, Workload,
 };
 use kit_sim::{Sender, SimCloud, SimNode, refusal};
 
@@ -35,17 +37,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// Docker's error for a task that it cannot place.
 pub(super) const NO_SUITABLE_NODE: &str = "no suitable node";
 
-/// Docker's default restart delay.
-const RESTART_DELAY: Duration = Duration::from_secs(5);
-
-/// Number of failures of a service on a node after which the scheduler prefers all other nodes.
-const FAULTY_NODE_FAILURES: usize = 5;
-
 /// Time for which the scheduler remembers a failure.
 const FAULTY_NODE_FOR: Duration = Duration::from_mins(5);
-
-/// Number of ended tasks that Docker keeps for each slot.
-const HISTORY: usize = 4;
 
 /// Time in which Kit cannot know that a task is lost: its node must be reported as down, and a
 /// request may be on its way.
@@ -662,6 +655,13 @@ fn count(items: impl Iterator) -> u32 {
     u32::try_from(items.count()).unwrap_or(u32::MAX)
 }
 
+/// Returns how often each item occurs.
+fn tally<T: Ord>(items: impl Iterator<Item = T>) -> BTreeMap<T, u32> {
+    let mut counts = BTreeMap::new();
+    items.for_each(|item| *counts.entry(item).or_default() += 1);
+    counts
+}
+
 impl Host {
     fn is_drained(&self) -> bool {
         self.listed.availability == Availability::Drain
@@ -697,12 +697,17 @@ impl RunningService {
     }
 
     fn has_room(&self, node: &NodeId) -> bool {
+        self.has_room_with(node, || self.wanted_on(node))
+    }
+
+    /// True if `node` has room next to the `tasks` that the service has there.
+    fn has_room_with(&self, node: &NodeId, tasks: impl FnOnce() -> u32) -> bool {
         self.listed
             .pin
             .as_ref()
             .and_then(|pin| pin.max_per_node)
             .or(self.listed.max_per_node)
-            .is_none_or(|max| self.wanted_on(node) < max)
+            .is_none_or(|max| tasks() < max)
             && self
                 .free
                 .get(node)
@@ -776,11 +781,15 @@ impl RunningService {
 
     /// Checks that the tasks that the drains of `new` take fit the budget.
     fn check_budget(&self, new: &[&Host], is_disturbed: bool) -> CheckResult {
+        if new.is_empty() {
+            return Ok(());
+        }
         let running = || self.tasks_in(TaskState::Running);
-        let running_on =
-            |node: &NodeId| count(running().filter(|task| task.node.as_ref() == Some(node)));
+        let by_node = tally(running().filter_map(|task| task.node.as_ref()));
+        let running_on = |node: &NodeId| by_node.get(node).copied().unwrap_or(0);
         // A global service loses nothing by a task that starts on another node.
-        let is_replaced = |task: &SimTask| running().any(|other| other.slot == task.slot);
+        let slots = BTreeSet::from_iter(running().map(|task| &task.slot));
+        let is_replaced = |task: &SimTask| slots.contains(&task.slot);
         let is_lost = |task: &&SimTask| matches!(task.slot, Slot::Replica(_)) && !is_replaced(task);
         let starting = count(self.tasks_in(TaskState::Starting).filter(is_lost));
         let taken = Vec::from_iter(
@@ -821,6 +830,24 @@ impl RunningService {
         }
     }
 
+    /// Of two tasks in one slot, the newest one that runs and may stay ends the other.
+    fn stop_replaced_tasks(&mut self, at: Timestamp) {
+        let staying = self
+            .tasks
+            .iter()
+            .positions(|task| task.state == TaskState::Running && !self.is_leaving(task));
+        let mut newest = BTreeMap::new();
+        newest.extend(staying.map(|index| (self.tasks[index].slot.clone(), index)));
+        for (index, task) in self.tasks.iter_mut().enumerate() {
+            if task.is_wanted()
+                && task.node.is_some()
+                && newest.get(&task.slot).is_some_and(|it| *it != index)
+            {
+                (task.state, task.due_at) = (TaskState::Stopping, at + self.settings.stop_time);
+            }
+        }
+    }
+
     /// Lets tasks start, fail and stop.
     fn advance(&mut self, hosts: &HostsById, at: Timestamp) {
         self.failures
@@ -851,26 +878,8 @@ impl RunningService {
                 _ => {}
             }
         }
-        // Of two tasks in one slot, one that runs and may stay ends the other.
-        for index in (0..self.tasks.len())
-            .rev()
-            .filter(|_| self.listed.starts_first())
-        {
-            let task = &self.tasks[index];
-            if task.state == TaskState::Running && !self.is_leaving(task) {
-                let slot = task.slot.clone();
-                let others = self
-                    .tasks
-                    .iter_mut()
-                    .enumerate()
-                    .filter(|(other, it)| *other != index && it.slot == slot);
-                for (_, other) in
-                    others.filter(|(_, other)| other.is_wanted() && other.node.is_some())
-                {
-                    (other.state, other.due_at) =
-                        (TaskState::Stopping, at + self.settings.stop_time);
-                }
-            }
+        if self.listed.starts_first() {
+            self.stop_replaced_tasks(at);
         }
         self.tasks.retain(|task| {
             let is_gone = task.node.is_some()
@@ -880,118 +889,6 @@ impl RunningService {
             let has_stopped = task.state == TaskState::Stopping && at >= task.due_at;
             !is_gone && !has_stopped && task.state != TaskState::Unplaced
         });
-    }
-
-    /// Gives each slot without a task a new one. `load` is the number of tasks on each node.
-    fn add_tasks(&mut self, hosts: &HostsById, load: &mut BTreeMap<NodeId, u32>, at: Timestamp) {
-        let candidates: Vec<&NodeId> = hosts
-            .values()
-            .filter(|it| self.accepts(it))
-            .map(|it| &it.listed.id)
-            .collect();
-        let slots: Vec<Slot> = match self.listed.mode {
-            ServiceMode::Replicated(replicas) => (1..=replicas).map(Slot::Replica).collect(),
-            ServiceMode::Global => candidates
-                .iter()
-                .map(|node| Slot::Global((*node).clone()))
-                .collect(),
-            ServiceMode::Job => Vec::new(),
-        };
-        for slot in slots {
-            let is_filled =
-                |task: &SimTask| task.slot == slot && task.is_wanted() && !self.is_leaving(task);
-            if self.tasks.iter().any(is_filled)
-                || self.started.contains(&slot)
-                || self.waits_for_its_turn(&slot)
-            {
-                continue;
-            }
-            let former: Vec<&SimTask> = self
-                .tasks
-                .iter()
-                .filter(|task| task.slot == slot && !task.is_wanted())
-                .collect();
-            let failures = former
-                .iter()
-                .rev()
-                .take_while(|task| task.state == TaskState::Failed)
-                .count();
-            let begin = match former.last() {
-                Some(task) if task.state == TaskState::Stopping => task.due_at,
-                Some(_) => at + RESTART_DELAY,
-                None => at,
-            };
-            let node = match &slot {
-                Slot::Global(node) => Some(node.clone()),
-                Slot::Replica(_) => self.choose_node(&candidates, load),
-            };
-            // A global task keeps its node while it waits for room there.
-            let placed = node.as_ref().filter(|node| self.has_room(node));
-            let state = match placed {
-                None => TaskState::Unplaced,
-                Some(_) if failures >= kit_model::Task::FAILURES_OF_A_LOOP => TaskState::Restarting,
-                Some(_) => TaskState::Starting,
-            };
-            if former.len() > HISTORY
-                && let Some(oldest) = self
-                    .tasks
-                    .iter()
-                    .position(|task| task.slot == slot && !task.is_wanted())
-            {
-                self.tasks.remove(oldest);
-            }
-            if let Some(node) = placed {
-                if self.listed.hazard == Some(DrainHazard::NoRestart) {
-                    self.started.push(slot.clone());
-                }
-                *load.entry(node.clone()).or_default() += 1;
-                if let Some(free) = self.free.get_mut(node) {
-                    *free = free.without(self.listed.reserved);
-                }
-            }
-            self.tasks.push(SimTask {
-                slot,
-                node,
-                state,
-                due_at: begin + self.settings.start_time,
-                is_dead: false,
-            });
-        }
-    }
-
-    /// True if the task of `slot` must leave its node, and Docker already moves as many as it may.
-    fn waits_for_its_turn(&self, slot: &Slot) -> bool {
-        let has_task = |slot: &Slot, is_leaving: bool| {
-            let mut wanted = self.tasks.iter().filter(|task| task.is_wanted());
-            wanted.any(|task| task.slot == *slot && self.is_leaving(task) == is_leaving)
-        };
-        let is_moving = |task: &&SimTask| {
-            task.is_wanted() && self.is_leaving(task) && has_task(&task.slot, false)
-        };
-        let limit = self.settings.parallelism;
-        limit > 0 && has_task(slot, true) && count(self.tasks.iter().filter(is_moving)) >= limit
-    }
-
-    fn choose_node(&self, candidates: &[&NodeId], load: &BTreeMap<NodeId, u32>) -> Option<NodeId> {
-        let rank = |node: &&NodeId| {
-            let is_faulty = self
-                .failures
-                .iter()
-                .filter(|(failed, _)| failed == *node)
-                .count()
-                >= FAULTY_NODE_FAILURES;
-            (
-                is_faulty,
-                self.wanted_on(node),
-                load.get(*node).copied().unwrap_or(0),
-            )
-        };
-        candidates
-            .iter()
-            .copied()
-            .filter(|node| self.has_room(node))
-            .min_by_key(rank)
-            .cloned()
     }
 
     /// Records how many tasks really serve.
