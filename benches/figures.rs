@@ -24,6 +24,7 @@ use nix::sys::time::TimeValLike as _;
 
 mod inputs;
 mod linear_fit;
+mod ratios;
 mod simulated_times;
 mod slowdown;
 
@@ -192,9 +193,9 @@ fn median(program: &str, arguments: &[String], runs: usize) -> Result<Used, Stri
     })
 }
 
-/// Builds the program that plans for existing machines and returns its path. `kitc plan` would need
-/// a running cluster for that.
-fn planner() -> Result<String, String> {
+/// Builds the examples of the planner, and returns the path of one. `kitc plan` would need a running
+/// cluster to plan for existing machines.
+fn planner(example: &str) -> Result<String, String> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let built = Command::new(cargo)
         .args([
@@ -203,17 +204,16 @@ fn planner() -> Result<String, String> {
             "--quiet",
             "-p",
             "kit-planner",
-            "--example",
-            PLANNER,
+            "--examples",
         ])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .status()
         .map_err(|error| error.to_string())?;
     if !built.success() {
-        return Err(format!("the example {PLANNER} was not built"));
+        return Err(format!("the example {example} was not built"));
     }
     let examples = Path::new(env!("CARGO_BIN_EXE_kitc")).with_file_name("examples");
-    Ok(examples.join(PLANNER).to_string_lossy().into_owned())
+    Ok(examples.join(example).to_string_lossy().into_owned())
 }
 
 fn figures(directory: &Path) -> std::io::Result<Vec<Figure>> {
@@ -228,7 +228,7 @@ fn figures(directory: &Path) -> std::io::Result<Vec<Figure>> {
     let wide = wide_example(directory)?;
     let state = directory.join("state").to_string_lossy().into_owned();
     let kitc = env!("CARGO_BIN_EXE_kitc");
-    let planner = planner().map_err(std::io::Error::other)?;
+    let planner = planner(PLANNER).map_err(std::io::Error::other)?;
     let of = |program: &str, name, arguments: &[&str], runs, limits| Figure {
         name,
         program: program.to_owned(),
@@ -512,10 +512,9 @@ fn measure_all(wanted: String) -> ExitCode {
             }
         }
     }
-    good &= simulated_times::measure(
-        &wide_example(directory.path()).expect("the input is written"),
-        &wanted,
-    );
+    let wide = wide_example(directory.path()).expect("the input is written");
+    good &= simulated_times::measure(&wide, &wanted);
+    good &= ratios::measure(&wide, &wanted);
     let size_name = "CPU time of `check` over the file size";
     if size_name.contains(&wanted) {
         match over_size(directory.path()) {
