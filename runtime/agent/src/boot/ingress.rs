@@ -2,13 +2,14 @@
 //! network with a smaller MTU, such as a VPN.
 
 use std::net::IpAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use kit_swarm::DEFAULT_MTU;
 use kit_system::{atomic_file, own_address};
 use tokio::time::{Instant, sleep};
 
-use super::Machine;
+use super::{Machine, POLL_INTERVAL};
 use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// File in the directory of the boot document with the MTU. It exists from before the Swarm until
@@ -18,8 +19,12 @@ pub(super) const PENDING: &str = "ingress.pending";
 /// Maximum size of this file, in bytes.
 const MAX_BYTES: usize = 16;
 
-/// Pause before each step. Docker creates and removes the network's interfaces in the background.
+/// Longest pause before each step. Docker creates and removes the network's interfaces in the
+/// background.
 const STEP_EVERY: Duration = Duration::from_secs(2);
+
+/// Network namespace of these interfaces. It appears and disappears with them.
+const SANDBOX: &str = "/run/docker/netns/ingress_sbox";
 
 /// Timeout of all steps. The boot then fails, and is repeated.
 const RESIZE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -46,8 +51,9 @@ impl Machine<'_> {
         };
         let what = format!("cannot give the network ingress the MTU {mtu}");
         let begun = Instant::now();
+        let mut has_sandbox = false;
         loop {
-            sleep(STEP_EVERY).await;
+            has_sandbox = await_sandbox(!has_sandbox).await;
             match self.engine.resize_ingress(mtu).await {
                 Ok(true) => break,
                 _ if begun.elapsed() < RESIZE_TIMEOUT => {}
@@ -59,5 +65,18 @@ impl Machine<'_> {
         let what = format!("the network ingress has the MTU {mtu}");
         self.steps.did("boot-swarm", what);
         Ok(())
+    }
+}
+
+/// Waits until Docker has followed the last step, and returns whether the sandbox exists.
+async fn await_sandbox(is_expected: bool) -> bool {
+    let begun = Instant::now();
+    loop {
+        let exists = Path::new(SANDBOX).exists();
+        // Also after the change, because the interfaces follow their namespace.
+        sleep(POLL_INTERVAL).await;
+        if exists == is_expected || begun.elapsed() >= STEP_EVERY {
+            return exists;
+        }
     }
 }
