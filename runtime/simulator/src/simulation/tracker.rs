@@ -763,11 +763,7 @@ impl Simulation {
                 same_node: before.node.is_some() && after.node == before.node,
             }
         });
-        let created = self
-            .history
-            .tokens
-            .values()
-            .filter(|request| request.starts_with("machine "));
+
         let totals = Totals {
             machines: self.cloud.live_machine_count() as usize,
             voters: self
@@ -777,7 +773,7 @@ impl Simulation {
                 .filter(|voter| voter.healthy)
                 .count(),
             epoch: self.history.state.as_ref().map_or(0, |state| state.epoch.0),
-            created: created.count() as u64,
+            created: self.cloud.created_machine_count(),
             stops: self.tracker.stops,
         };
         Run {

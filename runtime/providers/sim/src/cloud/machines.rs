@@ -93,6 +93,7 @@ impl SimCloud {
             .or_default()
             .push(key);
         self.live_machines += 1;
+        self.created_machines += 1;
         if let Some(ip) = ip {
             self.ips.insert(ip, IpHolder::Machine(key));
         }

@@ -54,6 +54,8 @@ pub struct SimCloud {
     /// Listed machines by address, the newest last.
     by_address: BTreeMap<Address, Vec<Key>>,
     live_machines: u32,
+    #[serde(default)]
+    created_machines: u64,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     unfinished: BTreeMap<Key, Unfinished>,
     /// Newest generation that has run at each address, if creations take several requests.

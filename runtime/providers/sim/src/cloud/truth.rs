@@ -127,6 +127,12 @@ impl SimCloud {
         self.live_machines
     }
 
+    /// Number of machines that were ever created, except those that never started.
+    #[must_use]
+    pub const fn created_machine_count(&self) -> u64 {
+        self.created_machines
+    }
+
     /// All volumes, retired ones too, in order of ID.
     pub fn volumes(&self) -> impl Iterator<Item = &SimVolume> {
         self.volumes.values()
