@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use kit_controller::{describe_failure, logged};
 use kit_model::{
@@ -28,6 +29,9 @@ use crate::{Operator, Progress, Result};
 
 /// Number of the next call of this process.
 static NEXT_CALL: AtomicU64 = AtomicU64::new(1);
+
+/// Pause before other work while requests are on their way.
+const MEANWHILE_EVERY: Duration = Duration::from_millis(500);
 
 /// Advice after an error in the middle of a command.
 pub(crate) const CONTINUE: &str = "correct this, and run the same command again to continue";
@@ -184,21 +188,29 @@ impl<'a> Driver<'a> {
     }
 
     /// Like [`Self::send`], for steps that do not depend on each other. Returns the line of the
-    /// first one that was sent.
+    /// first one that was sent. Calls `meanwhile` between pauses while it waits for the provider.
     pub(crate) async fn send_together(
         &mut self,
         steps: &[Step],
         is_final: impl Fn(&Step, &CallError) -> bool,
+        meanwhile: impl AsyncFn(&mut Self),
     ) -> Result<Option<String>> {
         let calls = Vec::from_iter(
             steps
                 .iter()
                 .filter_map(|step| Some((step, self.begin(step)?))),
         );
+        let (operator, uid) = (self.operator, self.uid);
         let requests = calls
             .iter()
-            .map(|(_, call)| self.operator.send_to_provider(self.uid, call));
-        let outcomes = join_all(requests).await;
+            .map(|(_, call)| operator.send_to_provider(uid, call));
+        let requests = join_all(requests).shared();
+        let other_work = async {
+            while timeout(MEANWHILE_EVERY, requests.clone()).await.is_err() {
+                meanwhile(self).await;
+            }
+        };
+        let (outcomes, ()) = tokio::join!(requests.clone(), other_work);
         let mut first = None;
         for ((step, call), outcome) in calls.iter().zip(outcomes) {
             first.get_or_insert(self.finish(step, call, outcome, |error| is_final(step, error))?);

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::Driver;
 use super::launches::SeenTerminations;
-use crate::{Operator, Result};
+use crate::{Operator, Result, Route};
 
 /// Time for which a problem must last before the command ends. A machine repeats a failed boot
 /// after 15 s, so one failure of a package mirror ends nothing.
@@ -99,6 +99,20 @@ impl<'a> Driver<'a> {
             first_problem.get_or_insert(problem.in_one_line());
         }
         Ok(first_problem)
+    }
+
+    /// Sends `kitc` to a manager that waits for it. [`Self::watch_boots`] reports its problems later.
+    pub(crate) async fn supply_early(&mut self, manager: &Address, inventory: &Inventory) {
+        let Some(machine) = inventory.running_machine_of(manager) else {
+            return;
+        };
+        if self.supplies_through_api() {
+            let _ = self.supply(inventory, machine).await;
+        } else if self.operator.route() == Route::ProviderOnly
+            && !self.boots.started.contains(manager)
+        {
+            let _ = self.watch_boot(inventory, machine).await;
+        }
     }
 
     async fn watch_boot(&mut self, inventory: &Inventory, machine: &Machine) -> Result<()> {

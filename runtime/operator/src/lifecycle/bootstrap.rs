@@ -89,7 +89,7 @@ impl Operator {
                         key = Some(self.creation_key()?);
                     }
                     let plan = driver.plan_bootstrap(&inventory, key.as_ref());
-                    if let Some(result) = driver.send_next(&plan, begun).await? {
+                    if let Some(result) = driver.send_next(&plan, &inventory, begun).await? {
                         created_first_manager |= plan.steps.iter().any(creates_first_manager);
                         waits_for = result;
                         // The next step follows at once. The same one is repeated only after a
@@ -324,7 +324,12 @@ impl Driver<'_> {
 
     /// Sends the step of one resource, or else all other steps at once, and pauses if they fail.
     /// Returns the description of one. None if all were sent shortly before.
-    async fn send_next(&mut self, plan: &Plan, begun: Instant) -> Result<Option<String>> {
+    async fn send_next(
+        &mut self,
+        plan: &Plan,
+        inventory: &Inventory,
+        begun: Instant,
+    ) -> Result<Option<String>> {
         let (operator, spec, accepted) = (self.operator, self.spec, self.done.len());
         let is_final = |step: &Step, error: &CallError| {
             let is_first = spec.seed().is_some_and(|seed| seed.address == step.address);
@@ -339,13 +344,19 @@ impl Driver<'_> {
                 _ => operator.provider().remedy(&error.code).is_some(),
             }
         };
+        // All machines wait until the first manager has `kitc`.
+        let supply = async |driver: &mut Self| {
+            if let Some(seed) = spec.seed() {
+                driver.supply_early(&seed.address, inventory).await;
+            }
+        };
         // A provider may need the network to find the place of a volume.
         let is_resource = |step: &Step| matches!(step.action, Action::CreateResource { .. });
         for steps in plan
             .steps
             .chunk_by(|one, next| !is_resource(one) && !is_resource(next))
         {
-            if let Some(result) = self.send_together(steps, is_final).await? {
+            if let Some(result) = self.send_together(steps, is_final, supply).await? {
                 if self.done.len() == accepted {
                     self.poller.wait().await;
                 }
