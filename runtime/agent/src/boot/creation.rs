@@ -89,7 +89,13 @@ impl Machine<'_> {
 }
 
 fn no_ticket(why: &JoinRequestError) -> BootError {
-    let message = format!("the first manager has not sent a join ticket yet: {why}");
+    let message = match why {
+        // Until then, its port speaks only HTTP.
+        JoinRequestError::Broken(_) => {
+            "waiting for the first manager to start its join service".to_owned()
+        }
+        _ => format!("the first manager has not sent a join ticket yet: {why}"),
+    };
     BootError::new(ErrorKind::NotInSwarm, message).with_help(format!(
         "`{}` shows the state of the first manager",
         Kitc::Apply
