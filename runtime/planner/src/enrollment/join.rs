@@ -148,7 +148,7 @@ fn may_join(
     }
     // Nothing restores the quorum of a cluster that is not formed. Only the operator's machines
     // exist that early.
-    if generation == Generation(0) && !crate::is_formed(inventory) {
+    if generation == Generation(0) && !inventory.volumes.iter().any(|volume| volume.formed) {
         return Err(TicketRejected::NotFormed);
     }
     // A second voter at one address would be a stale voter.
