@@ -193,6 +193,40 @@ fn other_machines_need_the_key_and_revision_of_the_first_manager() {
     assert_eq!(created_next_to(plain), 0);
 }
 
+/// The machine of m1 has only a voucher, and would never initialize a Swarm.
+#[test]
+fn file_with_another_first_manager_ends_all_machines_and_the_former_one_last() {
+    let mut cluster = TestCluster::new();
+    cluster.apply("healthy managers.m1 managers.m2 managers.m3");
+    let (spec, mut inventory) = (&cluster.specs["A"], cluster.inventory.clone());
+    inventory
+        .volumes
+        .iter_mut()
+        .for_each(|it| it.formed = false);
+    let key = CreationKey::new([1; 32]);
+    let plain = Token::of_generation(&UID.into(), &"managers.m3".into(), Generation(0));
+    inventory.machines[2].ownership.token = key.mark(&plain, &"earlier".into());
+    for count in [2, 1] {
+        let planner = OperatorPlanner {
+            spec,
+            uid: &UID.into(),
+            inventory: &inventory,
+            retries: &mut RetryTracker::default(),
+            now: Now::default(),
+        };
+        let sent = planner
+            .bootstrap(Some(&key))
+            .steps
+            .into_iter()
+            .map(|step| step.action);
+        let ended = inventory
+            .machines
+            .drain(..count)
+            .map(|it| Action::TerminateMachine { machine: it.id });
+        assert_eq!(Vec::from_iter(sent), Vec::from_iter(ended));
+    }
+}
+
 #[test]
 fn failing_first_manager_is_recreated_with_backoff() {
     let mut cluster = TestCluster::new();

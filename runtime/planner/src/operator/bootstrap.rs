@@ -74,17 +74,14 @@ impl OperatorPlanner<'_> {
             .note_created(|address, token| observed.created_with(address, token));
         let first = observed.member(&seed.address);
         let mut plan = Plan::default();
-        // While the first manager stays, its Swarm may get nodes at any moment.
-        if first.live().all(|machine| self.must_go(machine)) {
-            for machine in self.inventory.live_machines().filter(|it| self.must_go(it)) {
-                add(
-                    &mut plan,
-                    &machine.ownership.address,
-                    self.termination_step(machine),
-                );
-            }
-            plan.steps.truncate(MAX_REQUESTS);
+        for machine in self.machines_to_end(seed, first) {
+            add(
+                &mut plan,
+                &machine.ownership.address,
+                self.termination_step(machine),
+            );
         }
+        plan.steps.truncate(MAX_REQUESTS);
         if plan != Plan::default() {
             return plan;
         }
@@ -111,6 +108,34 @@ impl OperatorPlanner<'_> {
         plan
     }
 
+    /// Returns the machines of an earlier file that must end before `seed` gets its machine.
+    fn machines_to_end(&self, seed: &MemberSpec, first: &ObservedMember<'_>) -> Vec<&Machine> {
+        let has_key = |machine: &Machine| machine.ownership.token.is_marked();
+        let is_elsewhere = |it: &Machine| {
+            it.ownership.address != seed.address || it.ip.is_some_and(|ip| Some(ip) != seed.ip)
+        };
+        let has_moved = self
+            .inventory
+            .machines
+            .iter()
+            .any(|it| has_key(it) && is_elsewhere(it))
+            && !first
+                .machines
+                .iter()
+                .any(|it| has_key(it) && !is_elsewhere(it));
+        let live = self.inventory.live_machines();
+        if has_moved {
+            // All others wait for the former first manager. It goes last, because only it shows that.
+            let (former, others): (Vec<_>, Vec<_>) = live.partition(|it| has_key(it));
+            if others.is_empty() { former } else { others }
+        } else if first.live().all(|machine| self.must_go(machine)) {
+            live.filter(|it| self.must_go(it)).collect()
+        } else {
+            // The first manager stays, so its Swarm may get nodes at any moment.
+            Vec::new()
+        }
+    }
+
     /// True if a machine is from an earlier file, and has no leader to replace it. A host must have
     /// failed, because its `setup` may still run.
     fn must_go(&self, machine: &Machine) -> bool {
@@ -127,7 +152,7 @@ impl OperatorPlanner<'_> {
         if machine.state == MachineState::ShuttingDown {
             repair::check_running(machine)?;
         }
-        let why = "its configuration changed before the Swarm was initialized";
+        let why = "the file changed before the Swarm was initialized";
         self.unless_pending(&machine.ownership.address, terminate(machine), why)
     }
 
