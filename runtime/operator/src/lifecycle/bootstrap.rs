@@ -3,6 +3,7 @@
 //! The operator creates the cluster's claim, the declared resources, the volumes and the first
 //! machines. Once the first manager has initialized the Swarm, the controllers do everything else.
 
+use std::cell::OnceCell;
 use std::fs;
 use std::time::Duration;
 
@@ -62,7 +63,7 @@ impl Operator {
         let (uid, spec) = (self.claim().await?.uid, &*revision.spec);
         let mut driver = Driver::new(self, &uid, spec, timeout, progress);
         let mut waits_for = String::new();
-        let (mut key, mut created_first_manager, begun) = (None, false, Instant::now());
+        let (mut key, conflict_since) = (None::<CreationKey>, OnceCell::new());
         // The other managers get `kitc` from the first one, and report to it.
         let first_manager = spec.managers().get(..1).unwrap_or_default();
         let (mut boot_error, mut next_boot_check) = (None, Instant::now() + BOOT_CHECK_EVERY);
@@ -81,7 +82,11 @@ impl Operator {
                         // are deleted with the cluster.
                         let _ = store.forget_secrets(&uid).await;
                     }
-                    return Ok(created_first_manager);
+                    // The answer to the request may have been lost.
+                    let mut tokens = inventory.live_machines().map(|it| &it.ownership.token);
+                    let is_own =
+                        key.is_some_and(|key| tokens.any(|it| key.mark(it, &spec.revision) == *it));
+                    return Ok(is_own || driver.done.iter().any(creates_first_manager));
                 }
                 Ok(inventory) => {
                     if let (None, Some(seed)) = (&key, spec.seed()) {
@@ -89,8 +94,9 @@ impl Operator {
                         key = Some(self.creation_key()?);
                     }
                     let plan = driver.plan_bootstrap(&inventory, key.as_ref());
-                    if let Some(result) = driver.send_next(&plan, &inventory, begun).await? {
-                        created_first_manager |= plan.steps.iter().any(creates_first_manager);
+                    if let Some(result) =
+                        driver.send_next(&plan, &inventory, &conflict_since).await?
+                    {
                         waits_for = result;
                         // The next step follows at once. The same one is repeated only after a
                         // pause, because listings may lag.
@@ -328,7 +334,7 @@ impl Driver<'_> {
         &mut self,
         plan: &Plan,
         inventory: &Inventory,
-        begun: Instant,
+        conflict_since: &OnceCell<Instant>,
     ) -> Result<Option<String>> {
         let (operator, spec, accepted) = (self.operator, self.spec, self.done.len());
         let is_final = |step: &Step, error: &CallError| {
@@ -338,7 +344,8 @@ impl Driver<'_> {
                 (Action::CreateMachine(_) | Action::AttachVolume { .. }, _) if !is_first => false,
                 // Another operator may have been faster, which a listing shows in this time.
                 (Action::CreateMachine(_), ErrorClass::Conflict) => {
-                    begun.elapsed() > operator.policy().absence_interval
+                    conflict_since.get_or_init(Instant::now).elapsed()
+                        > operator.policy().absence_interval
                 }
                 (_, ErrorClass::Fatal | ErrorClass::Conflict) => true,
                 _ => operator.provider().remedy(&error.code).is_some(),
