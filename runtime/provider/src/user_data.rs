@@ -14,7 +14,7 @@ use flate2::{Compression, GzBuilder};
 use kit_graph::{Graph, Script, Value};
 use kit_model::BootDocument;
 
-pub use program::{InvalidProgram, Program};
+pub use program::{InvalidProgram, Program, own_programs};
 
 /// Line length of base64 text that every `base64` program accepts.
 const LINE: usize = 76;

@@ -12,7 +12,7 @@ use kit_model::{
     Generation, Inventory, Kitc, Plan, RevisionId, Spec, Step, Token,
 };
 use kit_provider::Revision;
-use kit_provider::user_data::UserDataError;
+use kit_provider::user_data::{Program, UserDataError, own_programs};
 use kit_system::random::random_uid;
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, private_directory};
 use tokio::time::Instant;
@@ -93,7 +93,10 @@ impl Operator {
                         self.prepare_first_manager(&seed.address, revision).await?;
                         key = Some(self.creation_key()?);
                     }
-                    let plan = driver.plan_bootstrap(&inventory, key.as_ref());
+                    let plan = driver.plan_bootstrap(
+                        &inventory,
+                        key.as_ref().filter(|_| !names_other_program(spec)),
+                    );
                     if let Some(result) =
                         driver.send_next(&plan, &inventory, &conflict_since).await?
                     {
@@ -372,6 +375,18 @@ impl Driver<'_> {
         }
         Ok(None)
     }
+}
+
+/// True if the file gives a machine another `kitc` than this one, which may know no vouchers.
+fn names_other_program(spec: &Spec) -> bool {
+    let members = spec.members.values().map(|member| &member.machine);
+    let machines = members.chain(spec.groups.values().map(|group| &group.machine));
+    let mut programs = machines.filter_map(|machine| Program::of(machine).ok()?);
+    programs.any(|named| {
+        !own_programs()
+            .iter()
+            .any(|own| own.sha256() == named.sha256())
+    })
 }
 
 fn creates_first_manager(step: &Step) -> bool {

@@ -1,17 +1,17 @@
 //! The part of a cluster's creation and recovery that no manager can do.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit_graph::{SecretText, Secrets, Value};
 use kit_model::{BootDocument, MachineRequest, ProviderError, StepLog};
-use kit_system::machine_program::{Architecture, MachineProgram};
+use kit_system::machine_program::MachineProgram;
 use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::machines::program_url;
 use super::provider::read;
 use super::{CloudError, CloudProvider};
-use crate::user_data::{Program, UserData, UserDataError};
+use crate::user_data::{Program, UserData, UserDataError, own_programs};
 use crate::{Bootstrap, Revision};
 
 /// Room in user data for the parts that Kit knows only when it creates a machine.
@@ -39,14 +39,8 @@ impl CloudProvider {
         if let Ok(Some(program)) = Program::of(&seed.machine) {
             return vec![program_url(ip, program.sha256())];
         }
-        static PROGRAMS: LazyLock<Vec<MachineProgram>> = LazyLock::new(|| {
-            let architectures = ["amd64", "arm64"].map(Architecture::from_name);
-            architectures
-                .iter()
-                .flat_map(MachineProgram::find)
-                .collect()
-        });
-        PROGRAMS
+
+        own_programs()
             .iter()
             .map(|program| program_url(ip, program.sha256()))
             .collect()

@@ -1,6 +1,9 @@
 //! Download location of `kitc` for machines whose image does not contain it.
 
+use std::sync::LazyLock;
+
 use kit_graph::{Instance, Value};
+use kit_system::machine_program::{Architecture, MachineProgram};
 
 /// Length of a SHA-256 in hexadecimal digits.
 const SHA256_DIGITS: usize = 64;
@@ -21,6 +24,19 @@ pub enum InvalidProgram {
     /// The field `sha256`.
     #[error("`kitc.sha256`: expected {SHA256_DIGITS} hexadecimal digits, found \"{0}\"")]
     Sha256(String),
+}
+
+/// Returns this version's `kitc` for each architecture for which this computer finds one.
+#[must_use]
+pub fn own_programs() -> &'static [MachineProgram] {
+    static PROGRAMS: LazyLock<Vec<MachineProgram>> = LazyLock::new(|| {
+        let architectures = ["amd64", "arm64"].map(Architecture::from_name);
+        architectures
+            .iter()
+            .flat_map(MachineProgram::find)
+            .collect()
+    });
+    &PROGRAMS
 }
 
 impl Program {
