@@ -10,9 +10,9 @@ use kit_system::machine::TICKET;
 use kit_system::{atomic_file, own_address};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::{JOIN_TIMEOUT, Machine, POLL_INTERVAL, USER_DATA, document_of};
+use super::{JOIN_TIMEOUT, Machine, POLL_INTERVAL, REPORT_TIMEOUT, USER_DATA, document_of};
 use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// Longest pause between two requests for the ticket. The pause is a twentieth of the time so far.
@@ -80,7 +80,10 @@ impl Machine<'_> {
             .filter(|_| document.manager);
         let exchange =
             kit_join::exchange_voucher(SocketAddr::new(first, PORT), from, document, voucher);
-        let credentials = exchange.await.map_err(|why| no_ticket(&why))?;
+        let credentials = timeout(REPORT_TIMEOUT, exchange)
+            .await
+            .unwrap_or_else(|why| Err(JoinRequestError::Unreachable(why.to_string())))
+            .map_err(|why| no_ticket(&why))?;
         let path = self.paths.file(TICKET);
         let bytes = serde_json::to_vec(&credentials).at_path(&path)?;
         atomic_file::replace_private(&path, &bytes).at_path(&path)?;
