@@ -376,7 +376,7 @@ impl Apply {
             let new = spec.revision.short();
             let message = match &change.planned.base {
                 None => format!(
-                    "cluster {} is running, and its controllers create the other machines",
+                    "cluster {} is running, and its controllers add the other nodes",
                     spec.cluster
                 ),
                 Some(base) if *base == spec.revision => {
@@ -659,12 +659,12 @@ impl Apply {
             return Ok(None);
         }
         // The Swarm has the revision of an earlier command.
-        progress.step("the Swarm is initialized, and its managers create the other machines");
+        progress.step("the Swarm is initialized, and its managers add the other nodes");
         Err(operator.needs_a_manager(&revision.spec).await)
     }
 
     /// Waits for a new cluster that this machine sees only through the provider's account. The
-    /// managers create the other machines.
+    /// managers add the other nodes.
     async fn wait_through_provider(
         &self,
         operator: &Operator,
@@ -675,7 +675,7 @@ impl Apply {
         let (cluster, spec) = (operator.cluster(), &revision.spec);
         let message = if self.no_wait {
             operator.check_managers_have_revision(revision).await?;
-            format!("cluster {cluster} is running, and its managers create the other machines")
+            format!("cluster {cluster} is running, and its managers add the other nodes")
         } else {
             let time_limit = self.time_limit(spec);
             ProgressDisplay::of(&spec.moves, async |progress| {
