@@ -27,8 +27,9 @@ impl InstanceLaunch<'_> {
     /// # Errors
     /// If EC2 refuses it for another reason, or does not answer.
     pub(crate) async fn reserve_member_ips(&self, subnet: &Subnet) -> CloudResult<bool> {
-        // An operator only creates members, and quorum recovery must not wait for it.
-        if !subnet.is_kits || !matches!(self.authority, Authority::Lease(_)) {
+        // A recovery only creates members, and must not wait for it.
+        let is_needed = self.request.ip.is_none() || matches!(self.authority, Authority::Lease(_));
+        if !subnet.is_kits || !is_needed {
             return Ok(false);
         }
         let pinned = self

@@ -236,13 +236,7 @@ fn managers_of(
             "*",
             equals("aws:RequestedRegion", region),
         ),
-        // Not in a subnet that existed before the cluster.
-        allow_if(
-            "ReserveIpsOfMembers",
-            "ec2:CreateSubnetCidrReservation",
-            "arn:aws:ec2:*:*:subnet/*",
-            has_tag_without(cluster, ADOPTED),
-        ),
+        reserves_member_ips(cluster),
         allow("WhoseItIs", "iam:GetRole", role_arn(cluster)),
         allow_if(
             "LaunchInstances",
@@ -802,6 +796,17 @@ fn operator_writes(kinds: &BTreeSet<&str>) -> (BTreeSet<&'static str>, BTreeSet<
     (creates, changes)
 }
 
+/// Returns the statement for the creator of workers. It excludes a subnet that existed before the
+/// cluster.
+fn reserves_member_ips(cluster: &str) -> Value {
+    allow_if(
+        "ReserveIpsOfMembers",
+        "ec2:CreateSubnetCidrReservation",
+        "arn:aws:ec2:*:*:subnet/*",
+        has_tag_without(cluster, ADOPTED),
+    )
+}
+
 /// Returns the operator's last statements, most of which only some files need.
 fn optional_statements(
     graph: &Graph,
@@ -834,6 +839,7 @@ fn optional_statements(
         ));
     }
     if kinds.contains("aws.Subnet") {
+        optional.push(reserves_member_ips(cluster));
         // The Service Authorization Reference gives this action no resource type, so no tag can
         // limit it.
         optional.push(allow(
