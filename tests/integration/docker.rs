@@ -227,8 +227,7 @@ fn cluster_lifecycle_on_a_real_engine() {
         cluster.machine().expect("a machine"),
         cluster.uid().expect("an anchor"),
     );
-    // A second `apply` continues and creates nothing twice. The controller of the first manager
-    // creates the others.
+    // A second `apply` continues and creates nothing twice.
     let printed = cluster.ok(&["apply", "cluster.kit", "--yes"]);
     assert_eq!(printed.matches("  manager  Ready").count(), 2, "{printed}");
     assert!(

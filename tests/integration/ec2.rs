@@ -117,7 +117,7 @@ impl Account {
         let mut applying = self.begin();
         // The leader sets this tag once the Swarm exists.
         self.by_hand(
-            "volume = [volume for volume in tagged(ec2.describe_volumes()['Volumes']) if volume['Attachments'] and volume['Size'] == 20][0]
+            "volume = [volume for volume in tagged(ec2.describe_volumes()['Volumes']) if dict(Key='kit:address', Value='managers.m1') in volume['Tags'] and volume['Size'] == 20][0]
 ec2.create_tags(Resources=[volume['VolumeId']], Tags=[dict(Key='kit:formed', Value='true')])",
         );
         assert!(applying.0.wait().expect("it ends").success());
@@ -201,6 +201,10 @@ print(vpc, subnet, launch(subnet, '172.31.16.101'), launch(subnet, '172.31.16.10
     assert!(is_silent(&shown), "{shown}");
     let unmanaged = account.by_hand(
         "subnet = tagged(ec2.describe_subnets()['Subnets'])[0]['SubnetId']
+for some in ec2.describe_instances(Filters=[dict(Name='private-ip-address', Values=['172.31.16.102'])])['Reservations']:
+    for own in tagged(some['Instances']):
+        ec2.terminate_instances(InstanceIds=[own['InstanceId']])
+        ec2.get_waiter('instance_terminated').wait(InstanceIds=[own['InstanceId']], WaiterConfig=dict(Delay=1))
 print(launch(subnet, '172.31.16.102'))
 lab('calls-clear')",
     );
@@ -453,7 +457,8 @@ fn first_machine_has_its_elastic_ip() {
     drop(account.begin());
     let machines = account.by_hand(
         "machines = [machine for some in ec2.describe_instances()['Reservations'] for machine in some['Instances']]
-print(*[word for machine in tagged(machines) for word in (machine['PrivateIpAddress'], machine['PublicIpAddress'])])",
+first = [machine for machine in tagged(machines) if dict(Key='kit:address', Value='managers.m1') in machine['Tags']]
+print(*[word for machine in first for word in (machine['PrivateIpAddress'], machine['PublicIpAddress'])])",
     );
     assert_eq!(machines, ["172.31.16.101", given[1].as_str()]);
 }
