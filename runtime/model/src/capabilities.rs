@@ -72,6 +72,10 @@ pub trait Hosts: Send + Sync {
     /// the process must change nothing because of them.
     fn list_for_display(&self);
 
+    /// Logs in to each host, so that later listings show what this process can reach. Otherwise the
+    /// leader may answer for a worker.
+    async fn connect_to_all(&self) -> Result<(), ProviderError>;
+
     /// Returns the manager that the operator has named with `--via`. Sends no request.
     fn named_manager(&self) -> Option<Address>;
 

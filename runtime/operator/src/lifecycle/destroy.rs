@@ -154,6 +154,9 @@ impl Operator {
         volumes: &BTreeSet<VolumeId>,
     ) -> Result<(ClusterUid, Inventory)> {
         let uid = self.check_exists().await?;
+        if let Some(hosts) = self.direct_hosts() {
+            self.call_provider(hosts.connect_to_all()).await?;
+        }
         let inventory = self.list_complete(&uid, spec).await?;
         check_volumes(volumes, &inventory)?;
         Ok((uid, inventory))

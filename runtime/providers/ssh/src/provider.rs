@@ -798,6 +798,10 @@ impl Hosts for SshProvider {
         self.prepare(spec, step).await.map_err(error)
     }
 
+    async fn connect_to_all(&self) -> Result<(), ProviderError> {
+        self.observe().await.map(drop).map_err(error)
+    }
+
     fn list_for_display(&self) {
         self.is_for_display
             .store(!self.is_on_manager(), Ordering::Relaxed);

@@ -50,8 +50,8 @@ fn answering_managers(list: &HostList, own: &Reports) -> Vec<IpAddr> {
     managers
 }
 
-/// True if Kit runs on the host at `ip`, and has no work there. No command concludes from such a report
-/// that it may create or delete something, so it may be some seconds old.
+/// True if Kit runs on the host at `ip`, and has no work there. A plan needs nothing from such a
+/// host, so its report may be some seconds old.
 fn is_at_rest(list: &HostList, ip: IpAddr, reports: &Reports) -> bool {
     own_report(list, ip, reports).is_some_and(|report| {
         report.record.live_machine().is_some()
@@ -83,6 +83,11 @@ impl SshProvider {
                 let is_enough = |ip: IpAddr| {
                     is_at_rest(&list, ip, &shared)
                         && !self.is_manager(ip)
+                        && self
+                            .targets
+                            .lock()
+                            .get(&ip)
+                            .is_none_or(|it| it.login == list.hosts[&ip].login)
                         && !self.has_connection(ip)
                 };
                 reports.extend(shared.clone().into_iter().filter(|(ip, _)| is_enough(*ip)));
