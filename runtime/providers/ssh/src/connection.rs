@@ -231,7 +231,8 @@ impl Session {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
-            .kill_on_drop(true);
+            // A shared login ends by itself, once its tunnel has ended too.
+            .kill_on_drop(shared.is_none());
         let program = command.as_std().get_program().display().to_string();
         let mut process = command
             .spawn()

@@ -154,7 +154,7 @@ const NOT_A_MANAGER: &str = "it is not a manager";
 struct SshMachines {
     provider: Arc<SshProvider>,
     /// Tunnels to the Docker Engines of managers. Each is opened on first use.
-    tunnels: Mutex<BTreeMap<IpAddr, Arc<SshTunnel>>>,
+    tunnels: Mutex<BTreeMap<IpAddr, SshTunnel>>,
 }
 
 impl SshMachines {
@@ -251,18 +251,12 @@ impl MachineAccess for SshMachines {
         if !self.is_manager(ip) {
             return Err(NOT_A_MANAGER.into());
         }
-        let known = self.tunnels.lock().get(&ip).cloned();
-        if let Some(tunnel) = known {
-            let socket = tunnel.socket().to_owned();
-            // It ends with the session whose login it uses, as after `kitc upgrade`.
-            spawn_blocking(move || tunnel.keep_open())
-                .await
-                .map_err(AccessError::other)?;
-            return Ok(socket);
+        if let Some(tunnel) = self.tunnels.lock().get(&ip) {
+            return Ok(tunnel.socket().to_owned());
         }
         let url = self.provider.login(self.running_ip(member).await?)?.url();
         let shared = self.provider.connection(ip)?.shared_login().await;
-        let opened = spawn_blocking(move || SshTunnel::open_within(&url, shared.as_deref())).await;
+        let opened = spawn_blocking(move || SshTunnel::open_within(&url, shared)).await;
         let tunnel = opened
             .map_err(|error| error.to_string())?
             .map_err(|error| error.message)?;
@@ -270,7 +264,7 @@ impl MachineAccess for SshMachines {
             .tunnels
             .lock()
             .entry(ip)
-            .or_insert_with(|| Arc::new(tunnel))
+            .or_insert(tunnel)
             .socket()
             .to_owned())
     }
@@ -284,6 +278,6 @@ impl MachineAccess for SshMachines {
             .lock()
             .values()
             .next()
-            .map_or(0, |tunnel| tunnel.ahead_ms())
+            .map_or(0, SshTunnel::ahead_ms)
     }
 }

@@ -48,6 +48,7 @@ pub struct SshTunnel {
     line: Arc<Line>,
     /// Only this user can enter it.
     _directory: TempDir,
+    _shared: Option<Arc<SharedLogin>>,
 }
 
 impl fmt::Debug for SshTunnel {
@@ -73,13 +74,11 @@ struct Line {
     /// The manager that is in use now. None for the chosen one.
     current: Mutex<Option<(IpAddr, SshLogin)>>,
     process: Mutex<SshProcess>,
-    reopening: Mutex<()>,
 }
 
 impl Line {
     /// Starts ssh again if it has ended.
     fn keep_open(&self) {
-        let _alone = self.reopening.lock();
         let has_ended = matches!(self.process.lock().ssh.try_wait(), Ok(Some(_)));
         if has_ended {
             self.reopen();
@@ -164,7 +163,7 @@ impl SshTunnel {
 
     /// Like [`Self::open`], within a `shared` login to the same machine. After the end of that, the
     /// tunnel has its own.
-    pub fn open_within(to: &str, shared: Option<&SharedLogin>) -> Result<Self, OperatorError> {
+    pub fn open_within(to: &str, shared: Option<Arc<SharedLogin>>) -> Result<Self, OperatorError> {
         Self::open_at(
             &ssh_program(),
             to,
@@ -173,12 +172,6 @@ impl SshTunnel {
             shared,
             TIME_LIMIT,
         )
-    }
-
-    /// Opens the tunnel again if its ssh process has ended, without the usual delay of up to 3 s.
-    /// Blocks for the time of that login.
-    pub fn keep_open(&self) {
-        self.line.keep_open();
     }
 
     /// Opens a tunnel to a manager that was found through the provider. If it ends, `find` names
@@ -207,7 +200,7 @@ impl SshTunnel {
         to: &str,
         destination: Destination,
         find: Option<FindManagers>,
-        shared: Option<&SharedLogin>,
+        shared: Option<Arc<SharedLogin>>,
         time_limit: Duration,
     ) -> Result<Self, OperatorError> {
         let port = destination
@@ -227,7 +220,13 @@ impl SshTunnel {
         let socket = directory.path().join("docker.sock");
         let mut pauses = RETRY_PAUSES.into_iter();
         let (process, far_s) = loop {
-            let error = match SshProcess::open(program, &destination, &socket, shared, time_limit) {
+            let error = match SshProcess::open(
+                program,
+                &destination,
+                &socket,
+                shared.as_deref(),
+                time_limit,
+            ) {
                 Ok(opened) => break opened,
                 Err(error) => error,
             };
@@ -246,7 +245,6 @@ impl SshTunnel {
             find,
             current: Mutex::default(),
             process: Mutex::new(process),
-            reopening: Mutex::default(),
         });
         let watched = Arc::downgrade(&line);
         thread::spawn(move || keep_open(&watched));
@@ -255,6 +253,7 @@ impl SshTunnel {
             ahead_ms: far_s.saturating_mul(1000).saturating_sub(here_ms),
             line,
             _directory: directory,
+            _shared: shared,
         })
     }
 
