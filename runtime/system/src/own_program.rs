@@ -42,6 +42,8 @@ if [ "$installed" = "$2" ]; then
   cat >/dev/null
 else
   trap "rm -f $new" EXIT
+  # A power cut leaves the file of its upload behind.
+  find "$1".new* -mmin +60 -exec rm -f {} + 2>/dev/null
   mkdir -p "${1%/*}" && cat >"$new" && chmod 755 "$new" || exit
   [ "$(sha256sum <"$new" | cut -c1-64)" = "$2" ] || { echo "the file was damaged on the way" >&2; exit 1; }
   "$new" --version >/dev/null || exit
