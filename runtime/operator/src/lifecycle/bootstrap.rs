@@ -63,7 +63,7 @@ impl Operator {
         let (uid, spec) = (self.claim().await?.uid, &*revision.spec);
         let mut driver = Driver::new(self, &uid, spec, timeout, progress);
         let mut waits_for = String::new();
-        let (mut key, conflict_since) = (None::<CreationKey>, OnceCell::new());
+        let (mut key, mut rounds) = (None::<CreationKey>, Rounds::default());
         // The other managers get `kitc` from the first one, and report to it.
         let first_manager = spec.managers().get(..1).unwrap_or_default();
         let (mut boot_error, mut next_boot_check) = (None, Instant::now() + BOOT_CHECK_EVERY);
@@ -97,9 +97,7 @@ impl Operator {
                         &inventory,
                         key.as_ref().filter(|_| !names_other_program(spec)),
                     );
-                    if let Some(result) =
-                        driver.send_next(&plan, &inventory, &conflict_since).await?
-                    {
+                    if let Some(result) = driver.send_next(&plan, &inventory, &mut rounds).await? {
                         waits_for = result;
                         // The next step follows at once. The same one is repeated only after a
                         // pause, because listings may lag.
@@ -319,6 +317,16 @@ fn first_targets(spec: &Spec, inventory: &Inventory) -> Vec<TargetProgress> {
     targets_of(spec).map(target).collect()
 }
 
+/// Results of the earlier requests of a creation.
+#[derive(Default)]
+struct Rounds {
+    /// Time of the first conflict for the first manager.
+    conflict_since: OnceCell<Instant>,
+    /// Set once all concurrent requests have failed. On a busy Docker host they slow each other
+    /// down, so that none ends within its lease.
+    max_requests: Option<usize>,
+}
+
 impl Driver<'_> {
     fn plan_bootstrap(&mut self, inventory: &Inventory, key: Option<&CreationKey>) -> Plan {
         let mut plan = self.planner(inventory).bootstrap(key);
@@ -337,7 +345,7 @@ impl Driver<'_> {
         &mut self,
         plan: &Plan,
         inventory: &Inventory,
-        conflict_since: &OnceCell<Instant>,
+        rounds: &mut Rounds,
     ) -> Result<Option<String>> {
         let (operator, spec, accepted) = (self.operator, self.spec, self.done.len());
         let is_final = |step: &Step, error: &CallError| {
@@ -347,7 +355,7 @@ impl Driver<'_> {
                 (Action::CreateMachine(_) | Action::AttachVolume { .. }, _) if !is_first => false,
                 // Another operator may have been faster, which a listing shows in this time.
                 (Action::CreateMachine(_), ErrorClass::Conflict) => {
-                    conflict_since.get_or_init(Instant::now).elapsed()
+                    rounds.conflict_since.get_or_init(Instant::now).elapsed()
                         > operator.policy().absence_interval
                 }
                 (_, ErrorClass::Fatal | ErrorClass::Conflict) => true,
@@ -362,12 +370,16 @@ impl Driver<'_> {
         };
         // A provider may need the network to find the place of a volume.
         let is_resource = |step: &Step| matches!(step.action, Action::CreateResource { .. });
-        for steps in plan
+        let independent = plan
             .steps
-            .chunk_by(|one, next| !is_resource(one) && !is_resource(next))
-        {
+            .chunk_by(|one, next| !is_resource(one) && !is_resource(next));
+        let limit = rounds.max_requests.unwrap_or(usize::MAX);
+        for steps in independent.flat_map(|steps| steps.chunks(limit)) {
             if let Some(result) = self.send_together(steps, is_final, supply).await? {
                 if self.done.len() == accepted {
+                    if steps.len() > 1 {
+                        rounds.max_requests = Some(steps.len() / 2);
+                    }
                     self.poller.wait().await;
                 }
                 return Ok(Some(result));
