@@ -42,7 +42,8 @@ fn pace_rises_with_accepted_requests_and_falls_at_the_rate_limit() {
         run
     };
 
-    let fast = run(&[(FaultKind::Update, "10s")]);
+    // A slot gets no second machine within 30 s of its first one.
+    let fast = run(&[(FaultKind::Update, "40s")]);
     let (sent_at, size) = lease_after(&fast, Timestamp::ZERO);
     assert_eq!(size, WORKERS as usize, "the creation has raised the pace");
 
@@ -53,7 +54,7 @@ fn pace_rises_with_accepted_requests_and_falls_at_the_rate_limit() {
         "{}ms+5s",
         (sent_at - fast.ready_at.expect("a time")).as_millis()
     );
-    let limited = run(&[(FaultKind::Update, "10s"), (FaultKind::Throttle, &throttle)]);
+    let limited = run(&[(FaultKind::Update, "40s"), (FaultKind::Throttle, &throttle)]);
     let unsent = limited
         .lines
         .iter()
