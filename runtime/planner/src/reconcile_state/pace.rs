@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kit_model::{Action, BootInstant, Now, Outcome, Policy};
+use kit_model::{Action, BootInstant, ErrorClass, Now, Outcome, Policy};
 use serde::{Deserialize, Serialize};
 
 /// Number of simultaneous requests at first: within the limits of providers, and enough for
@@ -55,6 +55,9 @@ impl RequestPace {
     pub(crate) fn answered(&mut self, action: &Action, outcome: &Outcome) {
         match outcome {
             Outcome::NotSent(_) => {}
+            // These concern one object, and not the rate.
+            Outcome::Refused(error)
+                if matches!(error.class, ErrorClass::NotYet | ErrorClass::Conflict) => {}
             Outcome::Done | Outcome::Begun(_) | Outcome::Refused(_) if action.is_for_swarm() => {}
             Outcome::Done | Outcome::Begun(_) => self.accepted += 1,
             Outcome::Refused(_) | Outcome::Unknown(_) => {
