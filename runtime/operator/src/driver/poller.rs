@@ -49,7 +49,7 @@ impl Poller<'_> {
         self.pause(interval).await
     }
 
-    async fn pause(&mut self, duration: Duration) -> bool {
+    pub(crate) async fn pause(&mut self, duration: Duration) -> bool {
         if self.is_over() {
             return false;
         }

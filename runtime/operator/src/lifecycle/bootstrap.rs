@@ -129,7 +129,7 @@ impl Operator {
                 }
                 Err(error) => waits_for = error.in_one_line(),
             }
-            if !driver.poller.wait().await {
+            if !driver.pause(&mut rounds).await {
                 break;
             }
         }
@@ -325,6 +325,7 @@ struct Rounds {
     /// Set once all concurrent requests have failed. On a busy Docker host they slow each other
     /// down, so that none ends within its lease.
     max_requests: Option<usize>,
+    short_pauses: u32,
 }
 
 impl Driver<'_> {
@@ -337,6 +338,19 @@ impl Driver<'_> {
         changes.retain(|step| matches!(step.action, Action::CreateResource { changes: true, .. }));
         plan.steps.splice(..0, changes);
         plan
+    }
+
+    /// Waits for the next listing. Returns false if the time is over. Until the first manager runs
+    /// `kitc`, each pause delays all machines: on EC2, for its volume, its start and its console.
+    async fn pause(&mut self, rounds: &mut Rounds) -> bool {
+        const SHORT_PAUSE: Duration = Duration::from_millis(500);
+        const MAX_SHORT_PAUSES: u32 = 40;
+        let has_budget = self.operator.provider().listing_pace().shortest.is_zero();
+        if has_budget && self.boots.started.is_empty() && rounds.short_pauses < MAX_SHORT_PAUSES {
+            rounds.short_pauses += 1;
+            return self.poller.pause(SHORT_PAUSE).await;
+        }
+        self.poller.wait().await
     }
 
     /// Sends the step of one resource, or else all other steps at once, and pauses if they fail.
