@@ -188,12 +188,12 @@ impl<'a> Driver<'a> {
     }
 
     /// Like [`Self::send`], for steps that do not depend on each other. Returns the line of the
-    /// first one that was sent. Calls `meanwhile` between pauses while it waits for the provider.
+    /// first one that was sent. Calls `while_waiting` between pauses until the provider answers.
     pub(crate) async fn send_together(
         &mut self,
         steps: &[Step],
         is_final: impl Fn(&Step, &CallError) -> bool,
-        meanwhile: impl AsyncFn(&mut Self),
+        while_waiting: impl AsyncFn(&mut Self),
     ) -> Result<Option<String>> {
         let calls = Vec::from_iter(
             steps
@@ -207,7 +207,7 @@ impl<'a> Driver<'a> {
         let requests = join_all(requests).shared();
         let other_work = async {
             while timeout(MEANWHILE_EVERY, requests.clone()).await.is_err() {
-                meanwhile(self).await;
+                while_waiting(self).await;
             }
         };
         let (outcomes, ()) = tokio::join!(requests.clone(), other_work);
