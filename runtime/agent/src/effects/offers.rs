@@ -262,6 +262,8 @@ mod tests {
         assert_eq!(offered().await, (0, false));
         let listener = socket.listen(8).unwrap();
         assert_eq!(offered().await, (1, false));
+        // A process that another test starts has a copy of the socket for a moment.
+        let _ = rustix::net::shutdown(&listener, rustix::net::Shutdown::Both);
         drop(listener);
         assert_eq!(offered().await, (0, false));
         tokio::time::pause();
