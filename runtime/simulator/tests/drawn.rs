@@ -133,6 +133,13 @@ fn machines(draw: Draw, has_hosts: bool) -> Result<Graph, SimulatedClusterError>
     Ok(cluster.graph().clone())
 }
 
+pub(crate) fn readiness(delay: &str) -> Value {
+    Value::Map(properties([
+        ("port", Value::Int(24867)),
+        ("delay", delay.into()),
+    ]))
+}
+
 /// Gives groups a label, a readiness port or a floating IP, and takes the tasks off some managers.
 fn add_node_settings(draw: Draw, graph: &mut Graph) {
     let has_workers = has_workers(graph);
@@ -146,14 +153,15 @@ fn add_node_settings(draw: Draw, graph: &mut Graph) {
         if draw.percent("label", 60) {
             set("labels", Value::Map(properties([("tier", "app".into())])));
         }
-        if draw.percent("readiness", 25) {
-            let delay = draw.pick("delay", &["5s", "10s", "30s"]);
-            let fields = [("port", Value::Int(24867)), ("delay", delay.into())];
-            set("readiness", Value::Map(properties(fields)));
-        }
         if draw.percent("floating IP", 25) {
             set("floating_ip", Value::String(format!("192.0.2.{n}")));
+            set("readiness", readiness("10s"));
         }
+        if draw.percent("readiness", 25) {
+            let delay = draw.pick("delay", &["5s", "10s", "30s"]);
+            set("readiness", readiness(delay));
+        }
+
         if group.name == "managers" && has_workers && draw.percent("no tasks", 30) {
             set("tasks", Value::Bool(false));
         }

@@ -6,7 +6,7 @@ use kit_model::{Policy, PublishedPort, ServiceMode};
 use kit_simulator::{Fault, Run, SimulatedCluster, Simulator, StackService};
 
 use crate::clusters::{Shapes as _, service};
-use crate::drawn::add_load_balancer;
+use crate::drawn::{add_load_balancer, readiness};
 
 /// Returns a cluster like one on Incus whose workers share a floating IP. They are the named
 /// members of `db`, or slots that may all be unavailable together.
@@ -18,10 +18,9 @@ pub(crate) fn with_floating_ip(workers: u32, are_named: bool) -> SimulatedCluste
         }
     };
     let mut graph = cluster.expect("a cluster").graph().clone();
-    graph.groups[1]
-        .role
-        .properties
-        .insert("floating_ip".to_owned(), "192.0.2.1".into());
+    let fields = &mut graph.groups[1].role.properties;
+    fields.insert("floating_ip".to_owned(), "192.0.2.1".into());
+    fields.insert("readiness".to_owned(), readiness("10s"));
     SimulatedCluster::new(graph.sealed())
         .expect("a cluster")
         .without_tokens()
