@@ -569,7 +569,8 @@ fn correct_plugin_keeps_all_promises_next_to_a_cluster() {
         assert_eq!(after[kind], before[kind]);
     }
 
-    // Only a plan sends the optional verbs.
+    // Only a plan with new machines sends the optional verbs.
+    fs::remove_file(project.path("cloud.json")).unwrap();
     project.add_token("c4n4ry");
     project.kitc("plan cluster.kit --secret token=@token");
     let calls = read_lines(&project.path("log"));
