@@ -121,7 +121,7 @@ fn node_with_a_closed_port_stays_if_its_standby_fails() {
     let mut stack = web(ServiceMode::Global, true);
     stack[0].stop_time = Duration::from_mins(1);
     let cluster = with_floating_ip(2, true).with_stack(&stack);
-    let run = run(cluster, "--replace db.s1@10s --fail-docker db.s2@25s+4min");
+    let run = run(cluster, "--replace db.s1@10s --fail-docker db.s2@20s+4min");
     let replaced = &run.recoveries[0];
     assert!(replaced.healthy_at > Some(run.faults_over_at));
 }
