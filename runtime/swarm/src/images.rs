@@ -90,9 +90,16 @@ impl Engine {
         logins: &RegistryLogins,
     ) -> Result<(), EngineError> {
         let path = format!("/distribution/{}/json", familiar_image(image));
-        self.send_raw(MANIFEST_TIMEOUT, &path, None, logins.0.get(image))
+        match self
+            .send_raw(MANIFEST_TIMEOUT, &path, None, logins.0.get(image))
             .await
-            .map(drop)
+        {
+            // Docker waits longer than that for DNS and for a connection.
+            Err(EngineError::Silent(_)) if self.answers().await => Err(EngineError::Silent(
+                "the registry does not answer".to_owned(),
+            )),
+            answer => answer.map(drop),
+        }
     }
 
     /// Returns the `images` that their registries refuse. `directory` is Docker's data directory.
