@@ -395,6 +395,21 @@ _ if self.needs_recovery => {}
                 Kitc::StatusAsJson,
             ));
         }
+        // Docker wants no task of a global service that fits no node, so it lacks none.
+        let down = self.services.iter().flat_map(|it| &it.down);
+        let unplaced = down.filter(|name| {
+            self.lacking_services()
+                .iter()
+                .all(|it| it.service != **name)
+        });
+        causes.extend(unplaced.take(MAX_ROWS_PER_GROUP).map(|name| {
+            note(
+                &format!(
+                    "service {name} is global, and has no task on a node that is ready and active"
+                ),
+                Kitc::docker(["service", "inspect", "--pretty", name.as_str()]),
+            )
+        }));
         causes.extend(self.next_step().map(|next| remark(next.to_string())));
         causes
     }
