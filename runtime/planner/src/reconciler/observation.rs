@@ -425,7 +425,10 @@ impl Reconciler {
         let mut state = Box::new(ClusterState::first(uid, revision.clone()));
         // Its token tells whether an operator may have requested the other machines.
         let own = inventory.live_machines_of(&self.identity.member).next();
-        if own.ok_or(Condition::NotFormed)?.ownership.token.is_marked() {
+        if own.is_none() && !inventory.strong {
+            return Err(Condition::NotFormed);
+        }
+        if own.is_some_and(|own| own.ownership.token.is_marked()) {
             let Some(spec) = self.specs.get(&revision) else {
                 self.load(&[revision], now, out);
                 return self.check_loadable();
