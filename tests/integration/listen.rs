@@ -807,7 +807,7 @@ fn status_page_follows_the_cluster() {
         "Quorum 3/3, tolerates 1 failure",
         "Controller managers.",
         "took-over",
-        "create machine",
+        "mark volume formed",
     ] {
         assert!(dom.contains(word), "{word} is not on the page:\n{dom}");
     }
