@@ -32,7 +32,7 @@ struct Loss {
     at_stake: u32,
 }
 
-/// What the first `counted` nodes of a wave leave to one service.
+/// The room that the first `counted` nodes of a wave leave to one service.
 #[derive(Clone, Copy)]
 struct Rest {
     counted: usize,
