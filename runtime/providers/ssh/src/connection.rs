@@ -160,7 +160,7 @@ impl Route {
     }
 
     /// Returns the command that starts `kitc host`. Unless it `enrolls`, a host without a record
-    /// says so: it may have no `kitc`.
+    /// says so: it may have no `kitc`. A `shared` login then stays open until its input ends.
     fn command(&self, enrolls: bool, shared: Option<&SharedLogin>) -> Command {
         let connect = format!("-oConnectTimeout={CONNECT_S}");
         match self {
@@ -176,8 +176,9 @@ impl Route {
             Self::Operator(login) => {
                 let record = Path::new(BOOT_DOCUMENT).with_file_name(HOST_RECORD);
                 let needs = if enrolls { KITC.into() } else { record };
+                let stay = shared.map_or("", |_| "; exec cat");
                 let line = format!(
-                    "test -e {} && exec {KITC} host; echo {PREFIX}{NOT_ENROLLED}",
+                    "test -e {} && exec {KITC} host; echo {PREFIX}{NOT_ENROLLED}{stay}",
                     needs.display()
                 );
                 let options = shared.map(SharedLogin::master_options);
@@ -196,6 +197,23 @@ pub(super) struct Session {
     output: BufReader<ChildStdout>,
     errors: JoinHandle<io::Result<Vec<u8>>>,
     shared: Option<Arc<SharedLogin>>,
+    is_enrolled: bool,
+}
+
+/// Login that the commands on a new host share.
+pub(super) struct KeptLogin {
+    pub(super) shared: Arc<SharedLogin>,
+    /// The session that keeps it open. Without one, the first command logs in.
+    _session: Option<Session>,
+}
+
+impl KeptLogin {
+    pub(super) fn new() -> io::Result<Self> {
+        Ok(Self {
+            shared: Arc::new(SharedLogin::new()?),
+            _session: None,
+        })
+    }
 }
 
 impl Session {
@@ -204,14 +222,15 @@ impl Session {
         route: &Route,
         enrolls: bool,
     ) -> Result<Option<Self>, ConnectionError> {
-        Self::open_shared(route, enrolls, None).await
+        let session = Self::open_shared(route, enrolls, None).await?;
+        Ok(session.is_enrolled.then_some(session))
     }
 
     async fn open_shared(
         route: &Route,
         enrolls: bool,
         shared: Option<Arc<SharedLogin>>,
-    ) -> Result<Option<Self>, ConnectionError> {
+    ) -> Result<Self, ConnectionError> {
         match route {
             Route::Operator(_) => {
                 limited_login(|| Self::log_in(route, enrolls, shared.clone())).await
@@ -225,7 +244,7 @@ impl Session {
         route: &Route,
         enrolls: bool,
         shared: Option<Arc<SharedLogin>>,
-    ) -> Result<Option<Self>, ConnectionError> {
+    ) -> Result<Self, ConnectionError> {
         let mut command = tokio::process::Command::from(route.command(enrolls, shared.as_deref()));
         command
             .stdin(Stdio::piped())
@@ -249,11 +268,13 @@ impl Session {
             output: BufReader::new(output),
             errors,
             shared,
+            is_enrolled: false,
         };
         let first = timeout(LOGIN_TIMEOUT, session.line(MAX_REPORT_BYTES));
         let first = kit_system::slow::noticed("the login to a host", LOGIN_TIMEOUT, first).await;
         let first = first.map_err(|_| ConnectionError::LoginTimeout)??;
-        Ok((first == READY).then_some(session))
+        session.is_enrolled = first == READY;
+        Ok(session)
     }
 
     /// Sends a request and returns the host's answer. After the outer error, the request may still
@@ -322,6 +343,8 @@ pub(super) struct Connection {
     /// True if a tunnel to Docker may use its login.
     shares_login: bool,
     session: tokio::sync::Mutex<Option<Session>>,
+    /// The login that has found the host without Kit.
+    unused_login: Mutex<Option<KeptLogin>>,
     /// The last error with its time, unless a later request succeeded.
     failure: Mutex<Option<(Instant, Arc<ConnectionError>)>>,
     background: tokio::sync::Mutex<()>,
@@ -330,9 +353,11 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) fn new(route: Route, is_to_manager: bool) -> Arc<Self> {
         Arc::new(Self {
-            shares_login: is_to_manager && matches!(route, Route::Operator(_)),
+            shares_login: is_to_manager
+                && matches!(&route, Route::Operator(login) if !login.is_shared()),
             route,
             session: None.into(),
+            unused_login: None.into(),
             failure: None.into(),
             background: ().into(),
         })
@@ -341,6 +366,11 @@ impl Connection {
     /// Returns the open login of an operator to a manager.
     pub(super) async fn shared_login(&self) -> Option<Arc<SharedLogin>> {
         self.session.lock().await.as_ref()?.shared.clone()
+    }
+
+    /// Returns the open login to a manager that is not enrolled, once.
+    pub(super) fn take_unused_login(&self) -> Option<KeptLogin> {
+        self.unused_login.lock().take()
     }
 
     /// Returns the host's report. None if it is not enrolled.
@@ -414,19 +444,23 @@ impl Connection {
     ) -> Result<Option<T>, ConnectionError> {
         loop {
             let is_new = open_session.is_none();
-            let session = if is_new {
+            let mut session = if let Some(session) = open_session.take() {
+                session
+            } else {
                 // Without its directory, the tunnel logs in again.
                 let shared = self
                     .shares_login
                     .then(SharedLogin::new)
                     .and_then(Result::ok);
                 Session::open_shared(&self.route, false, shared.map(Arc::new)).await?
-            } else {
-                open_session.take()
             };
-            let Some(mut session) = session else {
+            if !session.is_enrolled {
+                *self.unused_login.lock() = session.shared.clone().map(|shared| KeptLogin {
+                    shared,
+                    _session: Some(session),
+                });
                 return Ok(None);
-            };
+            }
             match timeout(READ_TIMEOUT, session.send_request(request)).await {
                 Ok(Ok(answer)) => {
                     *open_session = Some(session);

@@ -17,12 +17,12 @@ use kit_model::{
     Token, Volume, VolumeId, VolumeState,
 };
 use kit_system::clock::{Clock as _, SystemClock};
-use kit_system::ssh::{InvalidLogin, SharedLogin, SshLogin};
+use kit_system::ssh::{InvalidLogin, SshLogin};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::agent::{self, HOST_LIST};
-use super::connection::{Connection, Route, Session};
+use super::connection::{Connection, KeptLogin, Route, Session};
 use super::error::HostError;
 use super::host_list::{HostEntry, HostList};
 use super::protocol::{Change, HostRecord, NewMachine, Report, Request, VolumeTags, refusal};
@@ -103,7 +103,7 @@ pub(crate) struct SshProvider {
     list: Mutex<Option<HostList>>,
     connections: Mutex<BTreeMap<IpAddr, Arc<Connection>>>,
     /// Logins to new hosts, whose checks and enrollment are a dozen commands.
-    shared_logins: Mutex<Vec<(SshLogin, SharedLogin)>>,
+    shared_logins: Mutex<Vec<(SshLogin, KeptLogin)>>,
     /// The revision and the secrets that a new cluster starts with.
     pub(super) first_revision: Mutex<Option<Arc<[u8]>>>,
     pub(super) first_secrets: Mutex<Secrets>,
@@ -170,7 +170,7 @@ impl SshProvider {
     pub(super) fn login(&self, ip: IpAddr) -> Result<SshLogin, HostError> {
         let (login, shared) = (self.separate_login(ip)?, self.shared_logins.lock());
         Ok(match shared.iter().find(|(known, _)| *known == login) {
-            Some((_, shared)) => login.within(shared),
+            Some((_, kept)) => login.within(&kept.shared),
             None => login,
         })
     }
@@ -180,9 +180,9 @@ impl SshProvider {
         let login = self.separate_login(ip)?;
         // Without a directory, each command logs in.
         if self.login(ip)? == login
-            && let Ok(shared) = SharedLogin::new()
+            && let Ok(kept) = KeptLogin::new()
         {
-            self.shared_logins.lock().push((login, shared));
+            self.shared_logins.lock().push((login, kept));
         }
         self.login(ip)
     }
@@ -271,7 +271,16 @@ impl SshProvider {
 
     /// Asks hosts for their state, all at once.
     pub(super) async fn reports(&self, ips: impl IntoIterator<Item = IpAddr>) -> Reports {
-        let report = async |ip| Ok::<_, HostError>(self.connection(ip)?.report().await?);
+        let report = async |ip| {
+            let connection = self.connection(ip)?;
+            let report = Arc::clone(&connection).report().await?;
+            if let (Some(kept), Route::Operator(login)) =
+                (connection.take_unused_login(), &connection.route)
+            {
+                self.shared_logins.lock().push((login.clone(), kept));
+            }
+            Ok::<_, HostError>(report)
+        };
         let ask = async |ip| (ip, report(ip).await.map_err(NoReport::from));
         join_all(ips.into_iter().map(ask))
             .await

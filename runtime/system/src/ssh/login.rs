@@ -271,6 +271,12 @@ impl SshLogin {
         }
     }
 
+    /// True for a result of [`Self::within`].
+    #[must_use]
+    pub const fn is_shared(&self) -> bool {
+        self.control_path.is_some()
+    }
+
     fn with(&self, mut ssh: Command) -> Command {
         ssh.args(NO_CREDENTIALS).args(NO_FORWARDINGS);
         require_key(&mut ssh, self.pinned.as_ref());
