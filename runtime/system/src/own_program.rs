@@ -34,7 +34,7 @@ is_healthy() {
   { no_proxy=127.0.0.1 curl -fs -m 5 $health || no_proxy=127.0.0.1 timeout 5 wget -q -O - $health; } >/dev/null 2>&1
 }
 activate() {
-  mkdir -p "$state" && echo "$3" >"$state/kitc.sha256" && sync && mv "$1" "$2"
+  mkdir -p "$state" && echo "$3" >"$state/kitc.sha256" && sync "$state/kitc.sha256" "$state" "$1" && mv "$1" "$2"
 }
 installed=$(sha256sum <"$1" | cut -c1-64)
 if [ "$installed" = "$2" ]; then

@@ -15,12 +15,12 @@ kit_die() {
 
 # PATH : writes stdin to a file atomically: ext4 may write data up to 30 s after the rename, so it syncs first.
 kit_file() {
-  cat >"$1.part" && sync && mv "$1.part" "$1" || kit_die "cannot write $1"
+  cat >"$1.part" && sync "$1.part" && mv "$1.part" "$1" || kit_die "cannot write $1"
 }
 
 # PATH : the same for input in base64 and gzip.
 kit_packed() {
-  base64 -d >"$1.gz" && gzip -dc <"$1.gz" >"$1.part" && rm -f "$1.gz" && sync && mv "$1.part" "$1" ||
+  base64 -d >"$1.gz" && gzip -dc <"$1.gz" >"$1.part" && rm -f "$1.gz" && sync "$1.part" && mv "$1.part" "$1" ||
     kit_die "cannot unpack $1: base64 and gzip are required"
 }
 
@@ -169,7 +169,7 @@ kit_install() {
   [ "$kit_found" = "$2" ] || return 1
   kit_why="that kitc does not run on this $(uname -m) machine; set \`kitc = { url, sha256 }\` to one that does"
   chmod 755 "$1" && "$1" --version >/dev/null 2>&1 || return 1
-  sync && mv "$1" "$KITC" || kit_die "cannot write $KITC"
+  sync "$1" && mv "$1" "$KITC" || kit_die "cannot write $KITC"
   kit_say "fetched kitc from ${KIT_URL%%\?*} to $KITC"
 }
 

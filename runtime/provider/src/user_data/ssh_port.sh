@@ -24,5 +24,6 @@ if [ ! -e "$KIT_DIR/ssh-port" ]; then
     fi
     sleep $kit_try
   done
+  sync
   echo "$KIT_SSH_PORT" | kit_file "$KIT_DIR/ssh-port"
 fi
