@@ -1,9 +1,12 @@
 //! Logins to machines.
 
 use std::fs::File;
-use std::net::IpAddr;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Command, Stdio};
 
+use flate2::Compression;
+use flate2::read::GzEncoder;
 use kit_model::MemberSpec;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -14,7 +17,7 @@ use super::command::{
 use super::destination::destination;
 use super::{SharedLogin, SshError, limited_login};
 use crate::process::{
-    Input, MAX_FILE_BYTES, ProcessError, RootCommand, input_of, is_plain, output_within,
+    Input, MAX_FILE_BYTES, ProcessError, RootCommand, input_of, is_plain, output_of, output_within,
 };
 use crate::{OperatorError, PathError, codes};
 
@@ -330,6 +333,18 @@ impl SshLogin {
             .await
     }
 
+    /// True if a file should go through the machine's gzip. ssh ignores `-C` within a shared login.
+    /// A private network is usually faster than gzip.
+    async fn needs_gzip(&self) -> bool {
+        let is_near = self.host.parse().is_ok_and(|ip: Ipv4Addr| ip.is_private());
+        let has_gzip = || {
+            let mut ssh = self.batch_command(&[]);
+            ssh.arg("gzip </dev/null");
+            output_of(ssh)
+        };
+        self.is_shared() && !is_near && limited_login(has_gzip).await.is_ok()
+    }
+
     async fn output(
         &self,
         options: &[String],
@@ -337,10 +352,19 @@ impl SshLogin {
         input: Input<'_>,
         limit: u64,
     ) -> Result<Vec<u8>, SshError> {
+        let compresses = matches!(input, Input::File(_)) && self.needs_gzip().await;
+        let line = if compresses {
+            &format!("gzip -dc | {line}")
+        } else {
+            line
+        };
         limited_login(|| async {
             let input = match input {
                 Input::Bytes([]) => Stdio::null(),
                 Input::Bytes(bytes) => input_of(bytes).map_err(ProcessError::Io)?,
+                Input::File(path) if compresses => File::open(path)
+                    .and_then(compressed)
+                    .map_err(PathError::at(path))?,
                 Input::File(path) => File::open(path).map_err(PathError::at(path))?.into(),
             };
             let mut ssh = self.batch_command(options);
@@ -349,6 +373,16 @@ impl SshLogin {
         })
         .await
     }
+}
+
+/// Returns a pipe with the content of `file` in the format of gzip.
+fn compressed(file: File) -> io::Result<Stdio> {
+    let (reader, mut writer) = io::pipe()?;
+    // After an error, the receiver gets a truncated file, as after a lost connection.
+    std::thread::spawn(move || {
+        io::copy(&mut GzEncoder::new(file, Compression::fast()), &mut writer)
+    });
+    Ok(reader.into())
 }
 
 #[cfg(test)]
