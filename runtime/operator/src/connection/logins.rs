@@ -15,7 +15,7 @@ use kit_provider::AccessError;
 use kit_system::console::ConsoleLog;
 use kit_system::process::ProcessError;
 use kit_system::ssh::{
-    InvalidLogin, PinnedKey, SshLogin, SshSettings, first_success, working_login,
+    InvalidLogin, PinnedKey, SharedLogin, SshLogin, SshSettings, first_success, working_login,
 };
 use kit_system::{PathError, atomic_file, file_name, private_directory};
 use thiserror::Error;
@@ -66,7 +66,30 @@ impl Operator {
         Ok(working_login(logins.map_err(AccessError::other)?).await?)
     }
 
-    /// The same for the running machine of `member`, which need not be in the Swarm.
+    /// Like [`Self::working_login`], and the login stays open for further commands.
+    pub(crate) async fn shared_login(
+        &self,
+        inventory: &Inventory,
+        machine: &Machine,
+    ) -> Result<(SshLogin, SharedLogin), AccessError> {
+        let mut candidates = Vec::new();
+        for login in self
+            .logins(inventory, machine)
+            .await
+            .map_err(AccessError::other)?
+        {
+            let shared = SharedLogin::new().map_err(AccessError::other)?;
+            candidates.push((login.within(&shared), shared));
+        }
+        let found =
+            working_login(candidates.iter().map(|(login, _)| login.clone()).collect()).await?;
+        Ok(candidates
+            .into_iter()
+            .find(|(login, _)| *login == found)
+            .ok_or(NOT_CONNECTED)?)
+    }
+
+    /// Returns a login to the running machine of `member`, which need not be in the Swarm.
     pub(super) async fn member_login(&self, member: &Address) -> Result<SshLogin, AccessError> {
         let inventory = self.inventory().await.map_err(AccessError::other)?;
         let machine = inventory.running_machine_of(member).ok_or(NOT_CONNECTED)?;

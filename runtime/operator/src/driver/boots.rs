@@ -12,7 +12,7 @@ use kit_system::console::{BootState, ConsoleLog};
 use kit_system::machine_program::{Architecture, MachineProgram};
 use kit_system::own_program::KITC;
 use kit_system::process::RootCommand;
-use kit_system::ssh::SshLogin;
+use kit_system::ssh::{SharedLogin, SshLogin};
 use kit_system::{OperatorError, codes};
 use tokio::time::Instant;
 
@@ -46,6 +46,8 @@ pub(crate) struct BootWatch {
     booted: BTreeSet<MachineId>,
     /// Members whose machine runs `kitc`, as far as the operator can know. They no longer need it.
     pub(crate) started: BTreeSet<Address>,
+    /// Logins that have worked. A machine is asked every two seconds until its boot ends.
+    logins: BTreeMap<MachineId, (SshLogin, SharedLogin)>,
     terminations: SeenTerminations,
 }
 
@@ -128,6 +130,7 @@ impl<'a> Driver<'a> {
             BootState::WaitingForProgram if !self.boots.supplied.contains(id) => {
                 let port = kit_provider::ssh_port(self.spec, address);
                 self.send_program(inventory, machine).await.map_err(|why| {
+                    self.boots.logins.remove(id);
                     OperatorError::caused_by(codes::NOT_REACHABLE, format!("cannot send kitc to {address}"), why).with_help(format!(
                         "ssh needs the private key for the machine, and port {port} must be open for this computer's address. Correct \
                          that and run the same command again, or add `kitc = {{ url, sha256 }}` to the machine",
@@ -193,6 +196,7 @@ impl<'a> Driver<'a> {
                 Ok(log)
             }
             Err(why) => {
+                self.boots.logins.remove(id);
                 self.boots.unreachable.insert(id.clone());
                 // One manager that hangs must not end the recovery of the others.
                 if inventory.has_joined(address) {
@@ -250,7 +254,7 @@ impl<'a> Driver<'a> {
     }
 
     async fn send_program(
-        &self,
+        &mut self,
         inventory: &Inventory,
         machine: &Machine,
     ) -> Result<(), AccessError> {
@@ -290,14 +294,20 @@ impl<'a> Driver<'a> {
     }
 
     async fn way_to(
-        &self,
+        &mut self,
         inventory: &Inventory,
         machine: &Machine,
     ) -> Result<Way<'a>, AccessError> {
         if self.supplies_through_api() {
             return Ok(Way::Api(self.operator, machine.ownership.address.clone()));
         }
-        let login = self.operator.working_login(inventory, machine).await?;
+        if let Some((login, _)) = self.boots.logins.get(&machine.id) {
+            return Ok(Way::Login(Box::new(login.clone())));
+        }
+        let (login, shared) = self.operator.shared_login(inventory, machine).await?;
+        self.boots
+            .logins
+            .insert(machine.id.clone(), (login.clone(), shared));
         Ok(Way::Login(Box::new(login)))
     }
 }
