@@ -78,6 +78,9 @@ impl Machine<'_> {
         }
         let lock = FileLock::take(&self.paths.file(setup::LOCK), setup::LOCK_TIMEOUT).await;
         let _lock = lock.context(ERROR_KIND, "cannot check if the setup script runs")?;
+        // A host gets its labels with a reload, and one without a node has no other new setting.
+        let may_keep_running =
+            self.is_host() && !has_engine && matches!(installation.node(), Ok(None));
         match self
             .run_docker_script(&format!("provide {has_engine}"))
             .await
@@ -90,7 +93,9 @@ impl Machine<'_> {
                     format!("installed Docker: {}", packages.trim()),
                 );
                 // The package has started it, perhaps without the labels.
-                self.stop_engine().await?;
+                if !may_keep_running {
+                    self.stop_engine().await?;
+                }
             }
             Err(why) if has_engine && installation.finds_engine().await.unwrap_or(false) => {
                 let what =
@@ -103,6 +108,10 @@ impl Machine<'_> {
         package_guards::apply(EngineState::Stopped, &self.steps).await;
         if self.is_host() {
             installation.enable_engine().await.with_kind(ERROR_KIND)?;
+        }
+        if may_keep_running {
+            // Gives it the labels. It counts as started by this boot, which checks its image store.
+            self.engine_is_ours().await?;
         }
         Ok(())
     }

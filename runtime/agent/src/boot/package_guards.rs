@@ -13,7 +13,7 @@ const SCRIPT: &str = include_str!("package_guards.sh");
 /// File in which the script names the units of Kit.
 pub(super) const NEEDRESTART: &str = "/etc/needrestart/conf.d/kit.conf";
 
-/// State of Docker. Only while it is stopped, a setting may restart containerd.
+/// State of Docker. Only while it is stopped or just installed, a setting may restart containerd.
 #[derive(Clone, Copy)]
 pub(crate) enum EngineState {
     MayRun,

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Keeps changes of packages from harming Docker and Kit. A second run changes nothing.
-#   $1   "stopped" if Docker does not run
+#   $1   "stopped" if Docker does not run, or was just installed
 set -e
 umask 022
 
