@@ -272,10 +272,9 @@ impl Installation<'_> {
 
     /// True if Docker is installed, also by a script that has written its unit without a reload.
     pub(super) async fn finds_engine(&self) -> Result<bool, InstallationError> {
-        if has_engine().await? {
-            return Ok(true);
+        if self.file(setup::SCRIPT).exists() && !has_engine().await? {
+            SYSTEMD.run(&["daemon-reload"]).await?;
         }
-        SYSTEMD.run(&["daemon-reload"]).await?;
         has_engine().await
     }
 

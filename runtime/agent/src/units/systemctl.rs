@@ -1,6 +1,7 @@
 //! Units of a machine with systemd, through `systemctl`.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
@@ -86,6 +87,23 @@ impl Systemctl {
         Ok(is_new)
     }
 
+    /// Like [`Self::enable`], if no other file than that of the unit may have `changed`. Systemd
+    /// reads the file of an unknown unit at its first use, so that needs only its link.
+    async fn enable_alone(&self, name: &str, changed: bool) -> Result<bool, UnitError> {
+        let unit = format!("{name}.service");
+        let has = async |property, value| {
+            self.systemd
+                .show(property, &unit)
+                .await
+                .is_ok_and(|found| found == value)
+        };
+        let is_linked = !self.is_enabled(name)
+            && has("NeedDaemonReload", "no").await
+            && has("LoadState", "loaded").await
+            && symlink(self.units.join(&unit), self.units.join(WANTS).join(&unit)).is_ok();
+        Ok(is_linked || self.enable(name, changed).await?)
+    }
+
     /// Stops a unit and removes its file, with the rule of udev if that starts it.
     pub(crate) async fn remove(&self, name: &str) -> Result<(), UnitError> {
         let unit = format!("{name}.service");
@@ -138,7 +156,7 @@ impl InitSystem for Systemctl {
         if same && self.systemd.is_active(name).await {
             return Ok(false);
         }
-        self.enable(name, !same).await?;
+        self.enable_alone(name, !same).await?;
         self.systemd
             .run(&[if same { "start" } else { "restart" }, name])
             .await?;
@@ -168,7 +186,10 @@ impl InitSystem for Systemctl {
                 &added_to_engine(needs, &self.may_start),
             )?;
         }
-        changed |= self.enable(boot.name, changed).await?;
+        changed |= match storage {
+            Storage::Docker => self.enable(boot.name, changed).await?,
+            Storage::Ensemble | Storage::Host => self.enable_alone(boot.name, changed).await?,
+        };
         // Systemd skips a unit that it cannot load, and Docker would never start again.
         let state = self.systemd.show("LoadState", &unit).await?;
         if state != "loaded" {
@@ -333,6 +354,31 @@ mod tests {
         );
         machine.systemd.systemctl = "false";
         assert_eq!(machine.engine_failure().await, None);
+    }
+
+    #[tokio::test]
+    async fn new_unit_needs_a_reload_only_if_systemd_says_so() {
+        for (answer, reloads) in [("no", false), ("yes", true)] {
+            let directory = tempfile::tempdir().unwrap();
+            let mut machine = machine(directory.path());
+            let text = format!(
+                "#!/bin/sh\ncase $3 in NeedDaemonReload) echo $3={answer} ;; *) {} \"$@\" ;; esac",
+                machine.systemd.systemctl
+            );
+            machine.systemd.systemctl = program(&directory.path().join("answers"), &text);
+            fs::create_dir_all(machine.units.join(WANTS)).unwrap();
+            let unit = Unit {
+                name: "kit",
+                description: "Kit",
+                command: vec!["kitc".to_owned()],
+            };
+
+            machine.keep_running(&unit).await.unwrap();
+
+            assert!(machine.is_enabled("kit"));
+            let asked = fs::read_to_string(directory.path().join("asked")).unwrap();
+            assert_eq!(asked.contains("enable"), reloads, "{asked}");
+        }
     }
 
     const SHOW: &str = "show -p LoadState kit-boot.service";
