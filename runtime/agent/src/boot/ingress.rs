@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kit_swarm::DEFAULT_MTU;
+use kit_system::mounts::is_mounted;
 use kit_system::{atomic_file, own_address};
 use tokio::time::{Instant, sleep};
 
@@ -23,7 +24,7 @@ const MAX_BYTES: usize = 16;
 /// background.
 const STEP_EVERY: Duration = Duration::from_secs(2);
 
-/// Network namespace of these interfaces. It appears and disappears with them.
+/// Network namespace of these interfaces. It is mounted while they exist; its file stays longer.
 const SANDBOX: &str = "/run/docker/netns/ingress_sbox";
 
 /// Timeout of all steps. The boot then fails, and is repeated.
@@ -72,7 +73,7 @@ impl Machine<'_> {
 async fn await_sandbox(is_expected: bool) -> bool {
     let begun = Instant::now();
     loop {
-        let exists = Path::new(SANDBOX).exists();
+        let exists = is_mounted(Path::new(SANDBOX)).unwrap_or(false);
         // Also after the change, because the interfaces follow their namespace.
         sleep(POLL_INTERVAL).await;
         if exists == is_expected || begun.elapsed() >= STEP_EVERY {
