@@ -195,6 +195,8 @@ impl Operator {
             // Before the first key is stored. After an error, the leader tries again and logs it.
             if matches!(engine.cluster_state().await, Ok(None)) {
                 let _ = engine.seal_configs().await;
+                // Without them, the first listing fails, and the next one follows after a pause.
+                let _ = self.update_credentials(&first).await;
             }
         }
 
