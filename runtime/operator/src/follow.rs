@@ -80,7 +80,8 @@ impl Operator {
         let (mut lost_since, mut refusals) = (None, BTreeMap::new());
         let (mut complete_since, mut has_changed_nodes) = (None, false);
         let mut terminations = SeenTerminations::default();
-        let mut election_until = Instant::now() + ELECTION_PATIENCE;
+        let begun = Instant::now();
+        let mut election_until = begun + ELECTION_PATIENCE;
         loop {
             let view = self.view(Some(spec)).await;
             let state = view.as_ref().ok().and_then(state_with_next_slots);
@@ -147,7 +148,9 @@ impl Operator {
                     error.in_one_line()
                 }
             };
-            if !poller.rest(POLL_INTERVAL).await {
+            // The nodes of a new cluster join within seconds.
+            let interval = (begun.elapsed() / 8).clamp(POLL_INTERVAL / 4, POLL_INTERVAL);
+            if !poller.rest(interval).await {
                 return Err(not_up_to_date(time_limit, &waits, "controllers"));
             }
         }
