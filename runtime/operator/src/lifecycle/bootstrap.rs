@@ -125,7 +125,16 @@ impl Operator {
                             .or(driver.first_condition(&plan))
                             .unwrap_or(waits_for);
                     }
-                    progress.targets(first_targets(spec, &inventory), &waits_for);
+                    // The lines of the machines say that already, and a message hides them in a log.
+                    let only_boots = plan.blocked.first().is_some_and(|blocked| {
+                        matches!(
+                            blocked.reason,
+                            Condition::Joining { .. } | Condition::HostBusy { .. }
+                        )
+                    }) && driver.first_condition(&plan).as_ref()
+                        == Some(&waits_for);
+                    let message = if only_boots { "" } else { &waits_for };
+                    progress.targets(first_targets(spec, &inventory), message);
                 }
                 Err(error) => waits_for = error.in_one_line(),
             }
