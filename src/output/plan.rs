@@ -73,7 +73,11 @@ pub(crate) fn write(
         )?;
         return Ok(());
     }
-    writeln!(out, "Plan: {}", counts(&plan.changes))?;
+    if plan.changes.is_empty() && !plan.formed && !plan.restarts {
+        writeln!(out, "Plan: continue the creation of the cluster")?;
+    } else {
+        writeln!(out, "Plan: {}", counts(&plan.changes))?;
+    }
     write_list(out, &plan.changes, |change| {
         fitted(&change_line(change, color), std::io::stdout())
     })?;
