@@ -140,9 +140,9 @@ impl DockerCloud {
             let why = format!("cannot read the files for its first boot: {error}");
             CloudError::fatal("BootFiles", why)
         };
-        // A copied `kitc` may be incomplete, and is copied again.
+        let found_bytes = engine.file_size(id, KITC).await?;
         let has_own_kitc =
-            engine.has_file(id, KITC).await? && !engine.has_file(id, seed::KITC_COPIED).await?;
+            found_bytes.is_some() && engine.file_size(id, seed::KITC_COPIED).await?.is_none();
         let kitc = match &self.kitc {
             _ if has_own_kitc => None,
             Some(path) => Some(path.clone()),
@@ -152,6 +152,13 @@ impl DockerCloud {
                 Some(path.map_err(|error| CloudError::fatal("BootFiles", error.to_string()))?)
             }
         };
+        // Only an incomplete copy is repeated. On a busy host a copy outlasts its lease, and
+        // the machine would never start.
+        let is_copied = |path: &PathBuf| {
+            path.metadata()
+                .is_ok_and(|file| Some(file.len()) == found_bytes)
+        };
+        let kitc = kitc.filter(|path| !is_copied(path));
         let files = SeedFiles {
             revision: launch.revision.as_deref(),
             secrets: launch.secrets.as_ref(),
@@ -220,15 +227,15 @@ impl Engine {
         Ok(name.map_or_else(Architecture::own, |name| Architecture::from_name(&name)))
     }
 
-    /// True if a container has a file. It need not run.
-    async fn has_file(&self, id: &MachineId, path: &str) -> Result<bool, EngineError> {
+    /// Returns the size of a file in bytes, or none if it does not exist. The container need not run.
+    async fn file_size(&self, id: &MachineId, path: &str) -> Result<Option<u64>, EngineError> {
         let options = ContainerArchiveInfoOptionsBuilder::new().path(path).build();
         let answer = self
             .connect()
             .await?
             .get_container_archive_info(id.as_str(), Some(options))
             .await;
-        Ok(self.found(answer)?.is_some())
+        Ok(self.found(answer)?.map(|file| file.size.unsigned_abs()))
     }
 
     pub(crate) async fn power(&self, id: &MachineId, power: Power) -> CloudResult {
