@@ -146,8 +146,8 @@ pub enum BootReport {
     Ensemble(EnsembleReport),
     /// The provider recommends replacing this spot instance, because it may reclaim it soon.
     Rebalance(Generation),
-    /// Stage of the boot of the machine with this generation. It is only shown, and changes no
-    /// step.
+    /// Stage of the boot of the machine with this generation. Only [`BootStage::Packages`]
+    /// changes a step; the others are shown.
     Stage(Generation, BootStage),
     /// Result of the group's `health` script on the machine with this generation: the failure, or
     /// `None` if it has passed.
@@ -162,6 +162,10 @@ pub enum BootStage {
     Setup,
     /// The `setup` script succeeded.
     SetupDone,
+    /// A package manager runs. `start_timeout` counts from its end, within the life of the ticket.
+    Packages,
+    /// No package manager runs any more, or not yet.
+    PackagesDone,
     /// The boot continues despite this problem.
     Warning(String),
     /// The boot failed with this error, and is repeated.

@@ -402,6 +402,8 @@ pub enum Condition {
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
+    #[display("a package manager is running on the new machine")]
+    InstallingPackages,
     #[display("{work}")]
     HostBusy { work: HostWork },
     #[serde(rename = "not-missed-yet")]
@@ -743,7 +745,7 @@ impl Condition {
             Self::PromotedByHand { .. } => ("KIT7072", NeedsAction),
             Self::UnmanagedNode { .. } => ("KIT7073", Other),
             Self::WrongIp { .. } => ("KIT7074", NeedsAction),
-            Self::SetupRunning { .. } => ("KIT7081", Routine),
+            Self::SetupRunning { .. } | Self::InstallingPackages => ("KIT7081", Routine),
             Self::HostBusy { .. } | Self::PlannedReboot { .. } => ("KIT7082", Routine),
             Self::OutsideWindow { .. } => ("KIT7083", Postponed),
             Self::MemberPaused { .. } => ("KIT7084", Postponed),

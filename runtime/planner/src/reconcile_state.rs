@@ -9,10 +9,10 @@ use std::mem::take;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, ContentHash,
-    EffectError, ErrorClass, Inventory, Machine, MachineId, MachineState, Node, NodeId, Now,
-    Operation, OperationKind, Outcome, Phase, Policy, Redemption, RevisionId, Role, Spec,
-    SwarmService, SwarmView, TaskState, TransferPhase,
+    Action, Address, Availability, Batch, BootInstant, BootReport, BootStage, Call, ClusterState,
+    ContentHash, EffectError, ErrorClass, Inventory, Machine, MachineId, MachineState, Node,
+    NodeId, Now, Operation, OperationKind, Outcome, Phase, Policy, Redemption, RevisionId, Role,
+    Spec, SwarmService, SwarmView, TaskState, TransferPhase,
 };
 use serde::{Deserialize, Serialize};
 
@@ -762,7 +762,18 @@ impl ReconcileState {
             let awaits_turn = role == Role::Manager
                 && member.nodes.is_empty()
                 && seen.state.redeemed.iter().any(has_turn);
-            if is_in_setup || awaits_turn {
+            // Only the machine says so. It must not hold its place once it can no longer join.
+            let installs = self.boot_report(address)
+                == Some(&BootReport::Stage(
+                    machine.ownership.generation,
+                    BootStage::Packages,
+                ))
+                && seen.state.intent(address).is_some_and(|intent| {
+                    now.wall
+                        <= intent.begun_at
+                            + observed.spec.ticket_lifetime(seen.policy.ticket_lifetime)
+                });
+            if is_in_setup || installs || awaits_turn {
                 self.timers
                     .postpone(Timer::Joining, machine.id.as_str(), now.boot);
             }

@@ -3,9 +3,10 @@
 
 use std::process::Command;
 
-use kit_model::DockerSource;
+use kit_model::{BootStage, DockerSource};
 use kit_system::file_lock::FileLock;
 use kit_system::process::{ProcessError, output_of};
+use tokio::time::Instant;
 
 use super::image_store::ImageStore;
 use super::package_guards::{self, EngineState};
@@ -48,6 +49,19 @@ impl Machine<'_> {
         output_of(shell).await
     }
 
+    /// Runs the installer, and tells the managers if it is slow. Returns the names of new packages.
+    async fn install_packages(&self, has_engine: bool) -> Result<Vec<u8>, ProcessError> {
+        let (call, begun) = (format!("provide {has_engine}"), Instant::now());
+        let packages = tokio::select! {
+            result = self.run_docker_script(&call) => result?,
+            never = self.report_work(BootStage::PackagesDone) => match never {},
+        };
+        if begun.elapsed() >= setup::FIRST_REPORT_AFTER {
+            self.report_stage(BootStage::PackagesDone).await;
+        }
+        Ok(packages)
+    }
+
     /// Installs and holds the Docker of the file. One that runs, as after a takeover, is only held.
     pub(super) async fn provide_engine(&mut self) -> Result<(), BootError> {
         if !self.is_host() && !self.init_system.is_systemd() {
@@ -81,10 +95,7 @@ impl Machine<'_> {
         // A host gets its labels with a reload, and one without a node has no other new setting.
         let may_keep_running =
             self.is_host() && !has_engine && matches!(installation.node(), Ok(None));
-        match self
-            .run_docker_script(&format!("provide {has_engine}"))
-            .await
-        {
+        match self.install_packages(has_engine).await {
             Ok(packages) if packages.is_empty() => {}
             Ok(packages) => {
                 let packages = String::from_utf8_lossy(&packages);

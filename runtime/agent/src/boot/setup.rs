@@ -18,7 +18,8 @@ use kit_system::{atomic_file, private_directory};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
-use super::{Machine, home_directory, host_name};
+use super::host::package_manager_runs;
+use super::{Machine, home_directory, host_name, last_boot_error};
 use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// The script as the provider resolved it, in the directory of the boot document.
@@ -34,7 +35,7 @@ pub(super) const LOCK: &str = "setup.lock";
 pub(super) const LOCK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Time after which a running script is reported to the managers. Most scripts end before.
-const FIRST_REPORT_AFTER: Duration = Duration::from_secs(10);
+pub(super) const FIRST_REPORT_AFTER: Duration = Duration::from_secs(10);
 
 /// Interval of further reports. That of an ensemble is valid for 30 s.
 const REPORT_EVERY: Duration = Duration::from_secs(20);
@@ -96,7 +97,7 @@ impl Machine<'_> {
         let (begun, name) = (Instant::now(), host_name::current());
         tokio::select! {
             result = run(ScriptKind::Setup, &script, &secrets, variables, &paths.document, &paths.run) => result?,
-            never = self.report_setup() => match never {},
+            never = self.report_work(BootStage::Setup) => match never {},
         }
         if !self.is_host() && host_name::current() != name {
             // The next boot must not take back the name that the script has set.
@@ -114,11 +115,20 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// Tells the managers again and again that the script is running.
-    async fn report_setup(&self) -> Infallible {
+    /// Tells the managers again and again that a package manager runs, or else the `usual` stage.
+    pub(super) async fn report_work(&self, usual: BootStage) -> Infallible {
+        // A boot that fails again and again gets no more time. An ensemble has its own reports.
+        let gets_time = last_boot_error(self.paths).is_none() && self.document.data.is_none();
         sleep(FIRST_REPORT_AFTER).await;
         loop {
-            self.report_stage(BootStage::Setup).await;
+            match &usual {
+                _ if gets_time && package_manager_runs() => {
+                    self.report_stage(BootStage::Packages).await
+                }
+                // The error of the last boot says more.
+                BootStage::PackagesDone if !gets_time => {}
+                _ => self.report_stage(usual.clone()).await,
+            }
             sleep(REPORT_EVERY).await;
         }
     }

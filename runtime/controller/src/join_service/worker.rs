@@ -686,6 +686,8 @@ fn describe(report: &BootReport) -> (Level, &'static str, String) {
         BootReport::Stage(_, stage) => match stage {
             BootStage::Setup => info("boot-setup", "the setup script is running"),
             BootStage::SetupDone => info("boot-setup", "the setup script succeeded"),
+            BootStage::Packages => info("boot-packages", "a package manager is running"),
+            BootStage::PackagesDone => info("boot-packages", "no package manager is running"),
             BootStage::Warning(why) => warn(why),
             BootStage::Failed(why) => warn(&format!("boot failed, and is repeated: {why}")),
         },

@@ -54,6 +54,8 @@ pub(super) fn start_condition<'s>(
         }
     } else if let Some(&work) = facts.inventory.busy.get(&machine.id) {
         Condition::HostBusy { work }
+    } else if boot_stage(facts, member, machine) == Some(&BootStage::Packages) {
+        Condition::InstallingPackages
     } else if is_in_setup(facts, member, machine) {
         Condition::SetupRunning {
             left: start_left(facts, member, machine),
@@ -184,13 +186,16 @@ pub(super) fn grace<'s>(
     }
 }
 
-/// True if the machine reports that its `setup` script is running.
+/// True if the machine reports that its `setup` script or a package manager is running.
 pub(super) fn is_in_setup<'s>(
     facts: &'s Facts<'s>,
     member: &MemberContext<'s>,
     machine: &Machine,
 ) -> bool {
-    boot_stage(facts, member, machine) == Some(&BootStage::Setup)
+    matches!(
+        boot_stage(facts, member, machine),
+        Some(BootStage::Setup | BootStage::Packages)
+    )
 }
 
 fn boot_stage<'s>(

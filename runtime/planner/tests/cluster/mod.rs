@@ -718,6 +718,8 @@ impl TestCluster {
             "reports" => {
                 let stage = if has("setup") {
                     BootStage::Setup
+                } else if has("packages") {
+                    BootStage::Packages
                 } else {
                     BootStage::Failed(words[2..].join(" "))
                 };
@@ -892,7 +894,9 @@ impl TestCluster {
                         None => Phase::Join,
                     },
                     availability: after("availability").map(|_| Availability::Active),
-                    begun_at: Timestamp::ZERO,
+                    begun_at: after("begun").map_or(Timestamp::ZERO, |seconds| {
+                        self::at(seconds.parse().expect("a time")).wall
+                    }),
                 };
                 self.state.operations.insert(at, operation);
             }
