@@ -1,6 +1,12 @@
-# The container image of a release: docker buildx build -f .github/Dockerfile target/release-files
-FROM scratch
+# The container image of a release: `.github/release image`.
+ARG BASE=debian:13-slim
+FROM $BASE
+# kitc runs these programs. A mounted repository belongs to another user, which Git would refuse.
+RUN apt-get update -q \
+ && DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends ca-certificates curl docker-cli git incus-client openssh-client \
+ && rm -rf /var/lib/apt/lists/* \
+ && git config --system safe.directory /project
 ARG TARGETARCH
-# Artifacts of a workflow lose their executable bit.
-COPY --chmod=755 kitc-linux-${TARGETARCH} /usr/local/bin/kitc
+COPY kitc-linux-${TARGETARCH} /usr/local/bin/kitc
+WORKDIR /project
 ENTRYPOINT ["/usr/local/bin/kitc"]

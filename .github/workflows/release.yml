@@ -4,7 +4,17 @@ on:
     tags: ["v*"]
 permissions: {}
 jobs:
+  tag:
+    permissions:
+      contents: read
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+        with:
+          persist-credentials: false
+      - run: .github/release tag
   test:
+    needs: tag
     permissions:
       contents: read
     uses: ./.github/workflows/ci.yml
@@ -33,13 +43,11 @@ jobs:
           - { runner: ubuntu-24.04, arch: amd64 }
           - { runner: ubuntu-24.04-arm, arch: arm64 }
     runs-on: ${{ matrix.runner }}
-    env:
-      KIT_RELEASE_URL: https://github.com/${{ github.repository }}/releases/download/${{ github.ref_name }}/kitc-linux-${{ matrix.arch }}
     steps:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
         with:
           persist-credentials: false
-      - run: .github/release
+      - run: .github/release program
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: ${{ matrix.arch }}
@@ -50,8 +58,6 @@ jobs:
     permissions:
       contents: read
     runs-on: macos-15
-    env:
-      KIT_RELEASE_URL: https://github.com/${{ github.repository }}/releases/download/${{ github.ref_name }}/kitc-linux-amd64
     steps:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
         with:
@@ -59,20 +65,12 @@ jobs:
       - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
         with:
           name: amd64
-          path: linux
-      - name: Build and test
-        run: |
-          KIT_RELEASE_SHA256=$(shasum -a 256 linux/kitc-linux-amd64 | cut -d' ' -f1)
-          export KIT_RELEASE_SHA256
-          cargo build --release --locked --target aarch64-apple-darwin -p kitc --features aws
-          mkdir files
-          cp target/aarch64-apple-darwin/release/kitc files/kitc-macos-arm64
-          files/kitc-macos-arm64 simulate examples/swarm-sim.kit --kill leader@60s
-          cd files && shasum -a 256 kitc-macos-arm64 >SHA256SUMS
+          path: target/release-files
+      - run: .github/release program
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: macos
-          path: files
+          path: target/release-files/kitc-macos-arm64
   publish:
     needs: [build, build-macos]
     environment: release
@@ -89,18 +87,14 @@ jobs:
       - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
         with:
           path: files
+          merge-multiple: true
+      - run: KIT_RELEASE_FILES=files .github/release packages index image
+      # The image for arm64 installs packages.
+      - run: sudo apt-get update -q && sudo apt-get install -qy qemu-user-static
       - uses: docker/setup-buildx-action@8d2750c68a42422c14e847fe6c8ac0403b4cbd6f # v3.12.0
-      - name: Test the image
-        run: |
-          mkdir image
-          cp files/amd64/kitc-linux-amd64 files/arm64/kitc-linux-arm64 image/
-          docker buildx build -f .github/Dockerfile --load -t kitc:test image
-          docker run --rm --network none kitc:test --version
       - uses: actions/attest-build-provenance@e8998f949152b193b063cb0ec769d69d929409be # v2.4.0
         with:
-          subject-path: |
-            files/*/kitc-*
-            files/*/*.deb
+          subject-path: files/*
       - name: Push the image
         id: image
         env:
@@ -108,8 +102,10 @@ jobs:
         run: |
           image=ghcr.io/${GITHUB_REPOSITORY,,}
           echo "$GH_TOKEN" | docker login ghcr.io -u "$GITHUB_ACTOR" --password-stdin
+          tags=(-t "$image:$GITHUB_REF_NAME")
+          [[ $GITHUB_REF_NAME = *-* ]] || tags+=(-t "$image:latest")
           docker buildx build -f .github/Dockerfile --platform linux/amd64,linux/arm64 --push --metadata-file image.json \
-            -t "$image:$GITHUB_REF_NAME" -t "$image:latest" image
+            "${tags[@]}" files
           digest=$(jq -er '."containerimage.digest"' image.json)
           printf 'name=%s\ndigest=%s\n' "$image" "$digest" >>"$GITHUB_OUTPUT"
       - uses: actions/attest-build-provenance@e8998f949152b193b063cb0ec769d69d929409be # v2.4.0
@@ -121,6 +117,6 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          cat files/*/SHA256SUMS >SHA256SUMS
-          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --generate-notes \
-            files/*/kitc-* files/*/*.deb SHA256SUMS
+          options=(--generate-notes)
+          [[ $GITHUB_REF_NAME != *-* ]] || options+=(--prerelease)
+          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" "${options[@]}" files/*
