@@ -17,7 +17,7 @@ inputs:
     description: A token that may write to pull requests. With it, the result of `diff` is also a comment, which later runs update.
     default: ""
   kitc:
-    description: The kitc to run. Without one it is built from this repository, with the Rust that the machine has.
+    description: The kitc to run. By default, the action downloads the release of its tag; at a commit or a branch, it builds kitc.
     default: ""
 runs:
   using: composite
@@ -31,12 +31,17 @@ runs:
         DIFF: ${{ inputs.diff }}
         KITC: ${{ inputs.kitc }}
         SOURCE: ${{ github.action_path }}
+        REF: ${{ github.action_ref }}
+        REPOSITORY: ${{ github.server_url }}/${{ github.action_repository }}
       run: |
         rm -f "$RUNNER_TEMP/kitc-diff.md"
         options=()
         for one in $DENY; do options+=(--deny "$one"); done
         for one in ${POLICY:-}; do options+=(--policy "$one"); done
-        if [ -z "$KITC" ]; then
+        if [[ -z $KITC && $REF =~ ^v[0-9]+\.[0-9]+\.[0-9]+ ]]; then
+          KIT_DOWNLOADS=$REPOSITORY/releases/download/$REF sh "$SOURCE/.github/install.sh" "$RUNNER_TEMP/kitc/bin" >/dev/null
+          KITC="$RUNNER_TEMP/kitc/bin/kitc"
+        elif [ -z "$KITC" ]; then
           # From its own directory, whose file says which Rust it is built with.
           (cd "$SOURCE" && cargo install --quiet --locked --path . --root "$RUNNER_TEMP/kitc")
           KITC="$RUNNER_TEMP/kitc/bin/kitc"
