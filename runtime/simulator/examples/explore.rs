@@ -1,6 +1,7 @@
 //! Runs random schedules on all cores and prints broken invariants:
 //! `explore [FLAGS] [RUNS] [FIRST_SEED] [STEP] [FAULTS]`. One run also prints its cluster and its
-//! timeline. Faults such as `--kill leader@10s` replace the random ones.
+//! timeline. Faults such as `--kill leader@10s` replace the random ones. Exits with 1 if an
+//! invariant is broken.
 //!
 //! - `--dense` draws the cluster and its stack, and many events of few kinds.
 //! - `--combinations` draws such events for one of 57 fixed clusters.
@@ -27,6 +28,7 @@ mod clusters;
 mod drawn;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -98,7 +100,7 @@ impl Simulators {
     }
 }
 
-fn main() {
+fn main() -> ExitCode {
     let arguments = Vec::from_iter(std::env::args());
     let mut numbers = arguments.iter().filter_map(|text| text.parse::<u64>().ok());
     let [runs, first, step] = [1_000, 1, 1].map(|usual| numbers.next().unwrap_or(usual));
@@ -186,6 +188,7 @@ fn main() {
         "{runs} runs in {seconds} s, {} with a broken invariant {counts:#?}",
         broken.len()
     );
+    ExitCode::from(u8::from(!broken.is_empty()))
 }
 
 fn print_cluster(cluster: &SimulatedCluster) {
