@@ -38,14 +38,26 @@ pub(crate) fn measure(file: &str, wanted: &str) -> bool {
             let name = format!("ratio of one round: {phase}, {services} services");
             let run = |workers| round(program.as_ref()?, workers, [phase, services]);
             is_good &= !name.contains(wanted)
-                || compare(&name, [("CPU ms", LINEAR), ("MiB", LINEAR)], run);
+                || compare(
+                    &name,
+                    [
+                        ("CPU ms", LINEAR),
+                        ("MiB", LINEAR),
+                        ("linear µs", f64::INFINITY),
+                    ],
+                    run,
+                );
         }
     }
     is_good
 }
 
-/// Prints the medians of two costs at both sizes, and their ratios.
-fn compare(name: &str, limits: [(&str, f64); 2], run: impl Fn(u32) -> Option<[f64; 2]>) -> bool {
+/// Prints the medians of the costs at both sizes, and their ratios.
+fn compare<const N: usize>(
+    name: &str,
+    limits: [(&str, f64); N],
+    run: impl Fn(u32) -> Option<[f64; N]>,
+) -> bool {
     let pairs = (0..RUNS).map(|_| Some([run(WORKERS[0])?, run(WORKERS[1])?]));
     let Some(pairs) = pairs.collect::<Option<Vec<_>>>() else {
         println!("{name:<50} failed");
@@ -85,8 +97,9 @@ fn update(file: &str, workers: u32) -> Option<[f64; 2]> {
     Some([cpu_ms()? - before, virtual_ms / 1e3])
 }
 
-/// Returns the CPU time of a round in ms, and the peak memory in MiB.
-fn round(program: &str, workers: u32, arguments: [&str; 2]) -> Option<[f64; 2]> {
+/// Returns the CPU time of a round in ms, the peak memory in MiB, and the CPU time of a linear pass
+/// over the same tasks in µs.
+fn round(program: &str, workers: u32, arguments: [&str; 2]) -> Option<[f64; 3]> {
     let text = output_of(
         Command::new(program)
             .arg(workers.to_string())
@@ -95,7 +108,11 @@ fn round(program: &str, workers: u32, arguments: [&str; 2]) -> Option<[f64; 2]> 
     let mut numbers = text
         .split_whitespace()
         .map_while(|it| it.parse::<f64>().ok());
-    Some([numbers.next()? / 1e3, numbers.next()? / 1024.0])
+    Some([
+        numbers.next()? / 1e3,
+        numbers.next()? / 1024.0,
+        numbers.next()?,
+    ])
 }
 
 fn output_of(command: &mut Command) -> Option<String> {

@@ -5,7 +5,8 @@
 //!   waves: `begin`, `surge`, `drain`, `drained` or `terminate`.
 //! - SERVICES is `large` for ten services, or `small` for services with ten tasks each.
 //!
-//! It prints the mean CPU time of a round in µs and the peak memory in KiB, and then the plan.
+//! It prints the mean CPU time of a round in µs, the peak memory in KiB, the CPU time of a
+//! [`linear_pass`] in µs, and then the plan.
 //! `cargo bench --bench figures -- ratio` compares two sizes.
 #![allow(
     clippy::print_stdout,
@@ -17,6 +18,7 @@
 #[path = "../tests/cluster/mod.rs"]
 mod cluster;
 
+use std::collections::HashMap;
 use std::net::Ipv4Addr;
 
 use cluster::TestCluster;
@@ -58,8 +60,27 @@ fn main() {
         plan = kit_planner::plan(&specs, &inventory, &swarm, state, &timers, policy, me, now);
     }
     let micros = (cpu_nanos() - before) / rounds / 1000;
-    println!("{micros} {}", number_in("status", "VmHWM:"));
+    let (peak, before) = (number_in("status", "VmHWM:"), cpu_nanos());
+    for _ in 0..rounds {
+        std::hint::black_box(linear_pass(&cluster.swarm));
+    }
+    println!("{micros} {peak} {}", (cpu_nanos() - before) / rounds / 1000);
     print!("{}", cluster::render(&cluster, &plan));
+}
+
+/// Counts the tasks of each node in a hash table. Its work is exactly linear, so its growth beyond
+/// that is the cost of data that no longer fits into the processor's caches.
+fn linear_pass(swarm: &kit_model::SwarmView) -> HashMap<&NodeId, u32> {
+    let mut counts = HashMap::from_iter(swarm.nodes.iter().map(|node| (&node.id, 0)));
+    for node in swarm
+        .workload
+        .services()
+        .iter()
+        .flat_map(SwarmService::task_nodes)
+    {
+        *counts.entry(node).or_default() += 1;
+    }
+    counts
 }
 
 fn cluster_in(phase: &str, workers: u32) -> TestCluster {
