@@ -30,6 +30,7 @@ use crate::reports::forecast::services::{AffectedService, ServiceForecast};
 use crate::scheduling::data::{DataEffect, DataFate, DataView, shortened};
 use crate::scheduling::placement::{
     could_swap_nodes, ends_with_promotion, may_stay, needs_manager_on, needs_pin,
+    relies_on_promotion,
 };
 
 /// Effects of all changes that a cluster state asks for.
@@ -167,7 +168,7 @@ pub fn forecast(
         former.filter(|_| !spec.contains(address)).unwrap_or(spec)
     });
     let before = without_temporary_states(swarm);
-    let after = with_settings(before.clone(), spec, drain);
+    let after = with_settings(before.clone(), spec, drain, stops_voter);
     if swarm.workload.has_services() && (!leaving.is_empty() || before.nodes != after.nodes) {
         let waits = |name: &str| {
             let mut own = forecast
@@ -228,7 +229,12 @@ fn without_temporary_states(swarm: &SwarmView) -> SwarmView {
 }
 
 /// Gives the nodes the roles, the labels and the availability of `spec`.
-fn with_settings(mut swarm: SwarmView, spec: &Spec, drain: Option<ManualDrain<'_>>) -> SwarmView {
+fn with_settings(
+    mut swarm: SwarmView,
+    spec: &Spec,
+    drain: Option<ManualDrain<'_>>,
+    stops_voter: bool,
+) -> SwarmView {
     for node in &mut swarm.nodes {
         let Some(address) = node
             .address
@@ -250,14 +256,15 @@ fn with_settings(mut swarm: SwarmView, spec: &Spec, drain: Option<ManualDrain<'_
     }
     if let Workload::Services(services) = &mut swarm.workload {
         for service in Arc::make_mut(services) {
-            // A manager that a person has demoted gets its vote back.
-            let promoted = swarm
-                .nodes
-                .iter()
-                .filter(|node| ends_with_promotion(service, node, spec));
-            let promoted = BTreeSet::from_iter(promoted.map(|node| &node.id));
+            // A manager that a person has demoted gets its vote back, and a promoted worker loses
+            // its vote before the leader stops.
+            let unfit = swarm.nodes.iter().filter(|node| {
+                ends_with_promotion(service, node, spec)
+                    || (stops_voter && relies_on_promotion(service, node, spec))
+            });
+            let unfit = BTreeSet::from_iter(unfit.map(|node| &node.id));
             if let Some(eligible) = &mut service.eligible {
-                eligible.retain(|node| !promoted.contains(node));
+                eligible.retain(|node| !unfit.contains(node));
             }
         }
     }

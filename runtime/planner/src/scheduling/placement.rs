@@ -35,6 +35,12 @@ pub(crate) fn ends_with_promotion(service: &SwarmService, node: &Node, spec: &Sp
         && excludes_role(service, "manager")
 }
 
+/// True if `service` needs a manager, and `node` is a worker that a person has promoted.
+pub(crate) fn relies_on_promotion(service: &SwarmService, node: &Node, spec: &Spec) -> bool {
+    let is_worker = |address| spec.contains(address) && !spec.managers().contains(address);
+    node.may_vote() && node.address.iter().any(is_worker) && excludes_role(service, "worker")
+}
+
 /// True if the demotion of `node` takes a task of `service` away from its data.
 pub(crate) fn needs_manager_on(service: &SwarmService, node: &Node) -> bool {
     runs_with_data_on(service, node) && excludes_role(service, "worker")

@@ -150,6 +150,9 @@ fn effect_of_eviction(
     };
     let cause = match health.service.constraints.iter().find(is_unmet) {
         Some(constraint) => format!("{address} no longer meets `{constraint}`"),
+        None if first.availability != Availability::Drain => {
+            format!("{address} gets the role of its group again")
+        }
         None => format!("{address} is drained"),
     };
     let harm = match health.service.hazard {
@@ -257,11 +260,16 @@ fn effect_of_failing_node(
     new_nodes: usize,
 ) -> Option<String> {
     let moves = health.service.mode != ServiceMode::Global;
-    leaving.iter().filter(|node| moves && health.tasks_on(&node.id) > 0).find_map(|node| {
-let failing = health.failing_destination(|it| it.id == node.id)?;
-let (places, address) = (health.places(|it| it.id != node.id, new_nodes), node.address.as_ref()?);
-(places < expected(health)).then(|| format!("({}) has room for only {places} during the update of {address}: {failing} fails a probe", size_of(health)))
-})
+    let mut with_tasks = leaving
+        .iter()
+        .filter(|node| moves && health.tasks_on(&node.id) > 0);
+    with_tasks.find_map(|node| {
+        let failing = health.failing_destination(|it| it.id == node.id)?;
+        let places = health.places(|it| it.id != node.id, new_nodes);
+        let (size, address) = (size_of(health), node.address.as_ref()?);
+        let effect = format!("({size}) has room for only {places} during the update of {address}");
+        (places < expected(health)).then(|| format!("{effect}: {failing} fails a probe"))
+    })
 }
 
 /// True if the update of `node` creates the new machine before it drains this one.
