@@ -376,8 +376,8 @@ mod tests {
             machine.keep_running(&unit).await.unwrap();
 
             assert!(machine.is_enabled("kit"));
-            let asked = fs::read_to_string(directory.path().join("asked")).unwrap();
-            assert_eq!(asked.contains("enable"), reloads, "{asked}");
+            let calls = fs::read_to_string(directory.path().join("asked")).unwrap();
+            assert_eq!(calls.contains("enable"), reloads, "{calls}");
         }
     }
 
