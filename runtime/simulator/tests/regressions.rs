@@ -1,7 +1,7 @@
 //! Schedules that broke an invariant in the past.
 
 use std::cell::{LazyCell, OnceCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kit_model::Policy;
@@ -459,4 +459,18 @@ fn demoted_manager_that_waits_for_its_removal_asks_for_no_recovery() {
     let has_line = |text| run.lines.iter().any(|line| line.what.contains(text));
     assert!(has_line("is not a Swarm manager"));
     assert!(!has_line("has seen no leader"));
+}
+
+#[test]
+fn timeline_of_a_large_cluster_is_complete() {
+    let cluster = SimulatedCluster::of_size(3, 2_000).expect("a cluster");
+    let cluster = cluster.with_waves(500, 0).expect("a cluster");
+    let faults = [Fault::parse(FaultKind::Update, "10s").expect("a fault")];
+    let run = Simulator::new(cluster, Policy::default()).run(0, &faults, Duration::ZERO, true);
+    let removals = run
+        .lines
+        .iter()
+        .filter(|line| line.what.starts_with("remove node"));
+    let slots = BTreeSet::from_iter(removals.map(|line| &line.address));
+    assert_eq!(slots.len(), 2_000);
 }

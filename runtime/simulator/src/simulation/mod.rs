@@ -45,9 +45,6 @@ use tracker::Tracker;
 /// Maximum number of events in one run. An hour with five managers has about 20,000.
 const MAX_STEPS: u64 = 5_000_000;
 
-/// Maximum number of lines in a timeline.
-const MAX_LINES: usize = 10_000;
-
 /// One of so many events is handled twice, to check that the decision is the same (I14).
 const CHECK_DETERMINISM_EVERY: u64 = 16;
 /// Maximum number of managers for that check.
@@ -365,11 +362,7 @@ impl Simulation {
         address: Option<&Address>,
         what: impl Display,
     ) {
-        if let Some(lines) = self
-            .timeline
-            .as_mut()
-            .filter(|lines| lines.len() < MAX_LINES)
-        {
+        if let Some(lines) = &mut self.timeline {
             lines.push(Line {
                 at: self.at,
                 who,
