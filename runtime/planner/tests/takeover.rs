@@ -176,7 +176,8 @@ fn other_machines_need_the_key_and_revision_of_the_first_manager() {
     }
     let (own, other) = (CreationKey::new([1; 32]), CreationKey::new([2; 32]));
     let plain = Token::of_generation(&UID.into(), &"managers.m1".into(), Generation(0));
-    let mut created_next_to = |token| {
+    let mut created_in_state = |token, state| {
+        inventory.machines[0].state = state;
         inventory.machines[0].ownership.token = token;
         let planner = OperatorPlanner {
             spec,
@@ -187,6 +188,12 @@ fn other_machines_need_the_key_and_revision_of_the_first_manager() {
         };
         planner.bootstrap(Some(&own)).steps.len()
     };
+    let discarded = MachineState::ShuttingDown;
+    assert_eq!(
+        created_in_state(own.mark(&plain, &spec.revision), discarded),
+        0
+    );
+    let mut created_next_to = |token| created_in_state(token, MachineState::Running);
     assert_eq!(created_next_to(own.mark(&plain, &spec.revision)), 2);
     assert_eq!(created_next_to(other.mark(&plain, &spec.revision)), 0);
     assert_eq!(created_next_to(own.mark(&plain, &"earlier".into())), 0);

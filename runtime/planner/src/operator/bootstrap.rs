@@ -91,7 +91,11 @@ impl OperatorPlanner<'_> {
             self.first_manager_step(seed, first, key),
         );
         let accepts = |key: &&CreationKey| {
-            let mut tokens = first.live().map(|machine| &machine.ownership.token);
+            // Another operator may be discarding it for a first manager with another key.
+            let staying = first
+                .live()
+                .filter(|it| it.state != MachineState::ShuttingDown);
+            let mut tokens = staying.map(|machine| &machine.ownership.token);
             tokens.any(|token| key.mark(token, &spec.revision) == *token)
         };
         let Some(key) = key.filter(accepts) else {
