@@ -526,7 +526,7 @@ impl Operator {
         next.paused = None;
         let mut specs = view.specs.clone();
         specs.insert(Arc::clone(new));
-        let review = self.review(view, &specs, &mut next, None).await?;
+        let mut review = self.review(view, &specs, &mut next, None).await?;
         let memory = self.leader_memory(state).await;
         let (policy, now) = (self.policy(), self.now());
         let memory = memory.unwrap_or_else(|| {
@@ -542,6 +542,11 @@ impl Operator {
         };
         let mut plan =
             kit_planner::plan(&specs, inventory, swarm, &next, &memory, &policy, &me, now);
+        if next.revision == state.revision {
+            plan.blocked
+                .iter()
+                .for_each(|it| review.add_wait(&it.reason));
+        }
         // The forecast names all of them, and the flags.
         plan.blocked.retain(|blocked| match blocked.reason {
             Condition::ServiceWouldEnd { .. } => review.forecast.outages().next().is_none(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use itertools::Itertools as _;
-use kit_model::{Address, Approval, ClusterState, Consent, DataLoss, Kitc};
+use kit_model::{Address, Approval, ClusterState, Condition, Consent, DataLoss, Kitc};
 use kit_planner::{DataEffect, DataFate, Forecast, ManualDrain, Specs, choose_slots, forecast};
 use kit_system::{OperatorError, codes};
 use serde::Serialize;
@@ -25,9 +25,25 @@ pub struct Review {
     /// The losses of the forecast with their disks, which are all that a consent can cover.
     #[serde(skip)]
     shown: Vec<DataLoss>,
+    /// True if an update waits for tasks without a node. After its last drain, no forecast names them.
+    #[serde(skip)]
+    waits_for_room: bool,
 }
 
 impl Review {
+    /// Adds a condition that holds up the committed revision.
+    pub(crate) fn add_wait(&mut self, condition: &Condition) {
+        self.waits_for_room |= match condition {
+            Condition::WaitingForRoom { .. } => true,
+            // The same, for a command that lacks the timers of the leader.
+            Condition::WaitingForTasks { shortage, .. } => shortage
+                .why
+                .iter()
+                .any(|why| why.starts_with("no suitable node")),
+            _ => false,
+        };
+    }
+
     /// Adds the data that these hosts had before they were installed again.
     pub(crate) fn add_reinstalled(&mut self, view: &ClusterView, hosts: Vec<Address>) {
         let state = view.state().filter(|_| !hosts.is_empty());
@@ -86,7 +102,7 @@ impl Review {
         let mut losses = self.shown.clone();
         losses.retain(|loss| given.data_loss.contains(&loss.owner));
         Ok(Consent {
-            outage: given.outage && outage.is_some(),
+            outage: given.outage && (outage.is_some() || self.waits_for_room),
             data_loss: losses.iter().map(|loss| loss.owner.clone()).collect(),
             losses,
         })
@@ -134,5 +150,34 @@ impl Operator {
             .outages()
             .any(|outage| is_new_revision || !earlier.outages().contains(outage));
         Ok(Review { forecast, ..review })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn takes_outage_while_tasks_wait(why: Option<&str>) -> bool {
+        let shortage = kit_model::ServiceShortage {
+            service: "queue".into(),
+            running: 1,
+            wanted: 2,
+            why: why.map(str::to_owned),
+        };
+        let (mut review, left) = (Review::default(), std::time::Duration::from_mins(5));
+        review.add_wait(&Condition::WaitingForTasks { shortage, left });
+        let consent = Consent {
+            outage: true,
+            ..Consent::default()
+        };
+        review.check(&consent).unwrap().outage
+    }
+
+    #[test]
+    fn allowed_outage_counts_without_a_forecast_only_for_tasks_without_room() {
+        assert!(takes_outage_while_tasks_wait(Some(
+            "no suitable node (insufficient resources on 1 node)"
+        )));
+        assert!(!takes_outage_while_tasks_wait(None));
     }
 }

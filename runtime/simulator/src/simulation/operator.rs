@@ -70,6 +70,8 @@ enum Permission {
     DataLoss(BTreeSet<String>),
     Rejoin,
     Outage,
+    /// An update goes on without the tasks that have no room, as after `kitc apply --allow-outage`.
+    FewerTasks,
     ReplaceVolume,
 }
 
@@ -436,24 +438,30 @@ impl Simulation {
                 address,
                 permission,
             }) => {
-                let chosen = |kind| {
+                let chosen = |kind| -> Vec<Address> {
                     let is_chosen = *permission == Some(kind);
                     address.iter().filter(|_| is_chosen).cloned().collect()
                 };
                 let what = Resume {
                     address: address.clone(),
                     replace_volumes: chosen(Permission::ReplaceVolume),
-                    outages: chosen(Permission::Outage),
+                    outages: [Permission::Outage, Permission::FewerTasks]
+                        .map(chosen)
+                        .concat(),
                     rejoins: chosen(Permission::Rejoin),
                 };
-                let next = resume(state, &committed, &what).ok()?;
+                let mut next = resume(state, &committed, &what).ok()?;
+                next.allow(&Consent {
+                    outage: *permission == Some(Permission::FewerTasks),
+                    ..Consent::default()
+                });
                 self.history.may_rejoin.extend(what.rejoins);
                 let target = address
                     .as_ref()
                     .map_or("the cluster".to_owned(), ToString::to_string);
                 let option = match permission {
                     Some(Permission::ReplaceVolume) => " with an empty volume",
-                    Some(Permission::Outage) => " and allows an outage",
+                    Some(Permission::Outage | Permission::FewerTasks) => " and allows an outage",
                     Some(Permission::Rejoin) => " as a new node",
                     _ => "",
                 };
@@ -555,7 +563,7 @@ impl Simulation {
                 _ if !is_over => None,
                 Condition::WaitingForRoom {
                     is_overdue: true, ..
-                } => allow(Permission::Outage),
+                } => allow(Permission::FewerTasks),
                 Condition::PausedAfterFailures { failures: 0, .. }
                 | Condition::StateFull { .. }
                 | Condition::Paused { .. } => Some(resume(None)),
