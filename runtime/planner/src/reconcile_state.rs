@@ -309,10 +309,13 @@ impl ReconcileState {
                 operation.generation.0,
                 now,
             );
+            let closes_port = match operation.phase {
+                Phase::Surge | Phase::Undo => false,
+                Phase::Demote => !operation.pending_termination.is_empty(),
+                _ => true,
+            };
             // A paused leader gives no orders, so the port may still be open.
-            if state.paused.is_none()
-                && !matches!(operation.phase, Phase::Surge | Phase::Demote | Phase::Undo)
-            {
+            if state.paused.is_none() && closes_port {
                 let level = withdrawal_level(observed, address, operation);
                 self.timers
                     .confirm(Timer::PortClosed, address.as_str(), level, now);

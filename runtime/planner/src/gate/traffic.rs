@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kit_model::{Address, Availability, Condition, Machine, Node, OperationKind, Phase, TaskState};
+use kit_model::{
+    Address, Availability, Condition, Machine, Node, Operation, OperationKind, Phase, TaskState,
+};
 
 use crate::facts::member::MemberContext;
 use crate::gate::{Disruption, Gate, Harm};
@@ -149,10 +151,20 @@ impl<'s> Gate<'_, 's> {
     pub(super) fn port_stays_closed(&self, disruption: &Disruption<'_, 's>) -> StepResult {
         let facts = self.facts;
         let operation = facts.state.operations.get(&disruption.member.address);
+        // Kit records no availability for a node that runs no tasks anyway.
+        let is_drained = disruption
+            .node
+            .is_some_and(|node| node.availability == Availability::Drain);
+        // A removal that was taken back has demoted it after the commit of its termination.
+        let is_demoted_late = |it: &Operation| {
+            it.phase == Phase::Demote
+                && !it.pending_termination.is_empty()
+                && facts.spec.contains(&disruption.member.address)
+        };
         let is_planned = operation.is_some_and(|it| {
             it.kind != OperationKind::Repair
-                && it.phase == Phase::Terminate
-                && it.availability.is_some()
+                && (it.phase == Phase::Terminate || is_demoted_late(it))
+                && (is_drained || it.availability.is_some())
         });
         let report = disruption.node.and_then(|node| facts.traffic_of(node));
         if is_planned && report.is_some_and(|report| !report.is_withdrawn) {
