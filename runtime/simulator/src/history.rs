@@ -61,6 +61,8 @@ pub(crate) struct History {
     pub(crate) creations: BTreeMap<Address, Vec<Creation>>,
     /// Volumes that members had when the operator ordered or approved their replacement.
     pub(crate) released_volumes: BTreeSet<VolumeId>,
+    /// Generation of the operation that was open at such an order. Its volume may still be on its way.
+    pub(crate) released_generations: BTreeSet<(Address, Generation)>,
     /// The last request for each address.
     pub(crate) repeats: BTreeMap<Address, Repeat>,
     /// Workers that a person promoted.

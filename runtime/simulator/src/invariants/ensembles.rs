@@ -1,6 +1,6 @@
 //! Ensembles and their volumes: I23, I28.
 
-use kit_model::{Action, Address};
+use kit_model::{Action, Address, OwnershipTags};
 
 use super::{CheckInput, CheckResult, breach};
 
@@ -9,13 +9,16 @@ pub(super) fn i23(input: &CheckInput<'_>) -> CheckResult {
     let Some((_, Action::RetireVolume { volume })) = input.request() else {
         return Ok(());
     };
+    let history = input.history;
+    let is_released = |tags: &OwnershipTags| {
+        let origin = (tags.address.clone(), tags.generation);
+        history.released_volumes.contains(volume) || history.released_generations.contains(&origin)
+    };
     match input.cloud.volume(volume) {
-        Some(found) if found.disk.formatted && !input.history.released_volumes.contains(volume) => {
-            Err(breach!(
-                "{volume} of {} is retired, but no operator ordered that",
-                found.ownership.address
-            ))
-        }
+        Some(found) if found.disk.formatted && !is_released(&found.ownership) => Err(breach!(
+            "{volume} of {} is retired, but no operator ordered that",
+            found.ownership.address
+        )),
         _ => Ok(()),
     }
 }

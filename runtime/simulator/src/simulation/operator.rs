@@ -292,6 +292,10 @@ impl Simulation {
             permission: Some(Permission::ReplaceVolume),
         }) = change
         {
+            let open = state.value.operations.get(member);
+            self.history
+                .released_generations
+                .extend(open.map(|it| (member.clone(), it.generation)));
             self.history.released_volumes.extend(
                 self.cloud
                     .volumes_at(member)
