@@ -144,9 +144,15 @@ impl Simulation {
             // The order also applies to a machine whose request was on its way.
             machines.any(|machine| machine.created_at <= *at + self.policy.settle_time)
         });
+        // A member that was back in the file for a while has claimed its IP address.
+        let yields_ip = self.cloud.live_machines_at(slot).any(|machine| {
+            let mut members = self.cluster.spec().members.values();
+            members.any(|member| member.ip.is_some() && member.ip == machine.ip)
+        });
         let group = self.wanted.group_of(slot);
         group.is_some_and(|group| group.availability_of(slot) == Availability::Active)
             && !is_ordered
+            && !yields_ip
             && self.cloud.sim_nodes().all(is_at_rest)
             && self.cloud.live_machines_at(slot).count() == 1
             && self.wanted.members.keys().all(|it| self.is_healthy(it))
