@@ -296,7 +296,7 @@ impl Installation<'_> {
             let _ = self.reload_labels(None).await;
         }
         self.remove_files()?;
-        atomic_file::remove(super::package_guards::NEEDRESTART.as_ref())?;
+        super::package_guards::remove()?;
         atomic_file::remove(super::install_docker::PIN.as_ref())?;
         atomic_file::remove(&self.paths.run.join(kit_system::machine::MONITOR))?;
         Ok(atomic_file::remove(&self.paths.state.join("kit"))?)

@@ -5,13 +5,26 @@ use std::path::Path;
 use std::process::Command;
 
 use kit_system::process::output_of;
+use kit_system::{PathError, atomic_file};
 
 use super::Steps;
 
 const SCRIPT: &str = include_str!("package_guards.sh");
 
 /// File in which the script names the units of Kit.
-pub(super) const NEEDRESTART: &str = "/etc/needrestart/conf.d/kit.conf";
+const NEEDRESTART: &str = "/etc/needrestart/conf.d/kit.conf";
+
+/// Drop-in in which the script keeps the containers' limit of open files.
+const OPEN_FILES: &str = "/etc/systemd/system/containerd.service.d/10-kit.conf";
+
+/// Removes the files of the script. The purge of `docker.io` stays disarmed, because it deletes data.
+pub(super) fn remove() -> Result<(), PathError> {
+    atomic_file::remove(NEEDRESTART.as_ref())?;
+    atomic_file::remove(OPEN_FILES.as_ref())?;
+    // It stays if it has drop-ins of the user.
+    let _ = Path::new(OPEN_FILES).parent().map(std::fs::remove_dir);
+    Ok(())
+}
 
 /// State of Docker. Only while it is stopped or just installed, a setting may restart containerd.
 #[derive(Clone, Copy)]
