@@ -7,11 +7,16 @@ net=${KIT_LAB_HOSTS_NET:-10.77.0}
 name=kit-hosts-$$ dir=$(mktemp -d) background=()
 LAB_IMAGE=kit-lab/host
 
-cleanup() {
-  trap '' INT TERM HUP
+remove_hosts() {
   [ ${#background[@]} = 0 ] || kill "${background[@]}" 2>/dev/null || true
   docker ps -aq --filter "name=^$name-" | xargs -r docker rm -fv >/dev/null
   docker network rm "$name" >/dev/null 2>&1 || true
+  background=()
+}
+
+cleanup() {
+  trap '' INT TERM HUP
+  remove_hosts
   rm -rf "$dir"
 }
 

@@ -24,7 +24,8 @@ has_passed_on() { [[ ${last_result[$1]:-} = passed && ${last_commit[$1]} = "$2" 
 expected_seconds() { # NAME
   local minutes
   case $1 in
-    failpoints | release | data-backups | hetzner-story | quiet-hour) minutes=75 ;;
+    release) minutes=120 ;;
+    failpoints | data-backups | hetzner-story | quiet-hour) minutes=75 ;;
     data-moves | ec2-examples | effects | engines | first-app | hosts | machines | mesh-*) minutes=40 ;;
     runner | cfn-lint | other-tools | restic-download) minutes=1 ;;
     *) minutes=15 ;;
