@@ -957,3 +957,28 @@ fn quoted_line_does_not_look_like_a_workflow_command() {
     let result = repository.kitc("fmt --check a.kit");
     assert_outcome(result, 1, &["\\u{3a}:marker::"]);
 }
+
+#[test]
+fn diff_shows_the_restart_of_a_host_with_a_new_address() {
+    let repository = Repository::new();
+    for (name, ip) in [("old.kit", "10.77.0.13"), ("new.kit", "10.77.0.33")] {
+        let text = format!(
+            r#"use std/ssh
+use std/swarm
+cluster {{ name = "shop", provider = ssh.Provider {{}} }}
+group managers: swarm.Manager {{
+  machine = ssh.Machine {{ user = "admin" }}
+  member m1 {{ ip = 10.77.0.11 }}
+  member m2 {{ ip = 10.77.0.12 }}
+  member m3 {{ ip = {ip} }}
+}}
+"#
+        );
+        repository.write(name, &text);
+    }
+    assert_outcome(
+        repository.kitc("diff old.kit new.kit"),
+        0,
+        &["1 to restart", "joins as a new node"],
+    );
+}

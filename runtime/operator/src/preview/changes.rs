@@ -251,6 +251,15 @@ impl Comparison<'_> {
             };
             return Some((Create, format!("{create}{lost}{keeps}")));
         }
+        if let Some((former, ip)) = before.ip_of(address).zip(spec.ip_of(address))
+            && is_host
+            && former != ip
+        {
+            let why = format!(
+                "its host now has the address {ip}: Docker restarts, and joins as a new node"
+            );
+            return Some((Replace, why));
+        }
         let (current, outdated): (Vec<&Machine>, _) = machines.iter().partition(|machine| {
             let content = match inventory.is_unreachable(&machine.id) {
                 true => before.content_of(address),
