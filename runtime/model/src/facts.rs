@@ -43,6 +43,9 @@ pub struct MachineFacts {
     /// True if Docker does not use the store that has its earlier images and containers.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub hides_images: bool,
+    /// True if its last boot could not install the declared Docker, and started the former one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed_installation: bool,
     /// True if Docker runs as a manager, and its Raft directory is gone.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lacks_raft_state: bool,

@@ -309,6 +309,7 @@ impl Installation<'_> {
             setup::DONE,
             maintenance::SCRIPT,
             super::ingress::PENDING,
+            super::install_docker::INSTALLATION_FAILED,
             crate::effects::REACHED_PORTS,
             TICKET,
             REVISION,

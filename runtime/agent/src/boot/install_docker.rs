@@ -18,6 +18,10 @@ const SCRIPT: &str = include_str!("install_docker.sh");
 /// File with which the script holds the packages.
 pub(super) const PIN: &str = "/etc/apt/preferences.d/kit-docker";
 
+/// File in Kit's directory that exists while the last installation has failed. The version of the
+/// engine does not show that, because both sources may have the same one.
+pub(crate) const INSTALLATION_FAILED: &str = "docker.failed";
+
 /// Returns a shell script that runs `call` with the functions of `install_docker.sh`, for this
 /// declaration of Docker.
 #[must_use]
@@ -95,7 +99,9 @@ impl Machine<'_> {
         // A host gets its labels with a reload, and one without a node has no other new setting.
         let may_keep_running =
             self.is_host() && !has_engine && matches!(installation.node(), Ok(None));
-        match self.install_packages(has_engine).await {
+        let installed = self.install_packages(has_engine).await;
+        self.record_installation(installed.is_ok());
+        match installed {
             Ok(packages) if packages.is_empty() => {}
             Ok(packages) => {
                 let packages = String::from_utf8_lossy(&packages);
@@ -125,6 +131,15 @@ impl Machine<'_> {
             self.engine_is_ours().await?;
         }
         Ok(())
+    }
+
+    /// Keeps the result for the facts. A full disk must not keep the former engine from starting.
+    fn record_installation(&self, has_succeeded: bool) {
+        let record = self.paths.file(INSTALLATION_FAILED);
+        let _ = match has_succeeded {
+            true => std::fs::remove_file(record),
+            false => std::fs::write(record, ""),
+        };
     }
 
     /// Docker's package starts it at once, so the volume and the labels must be ready.

@@ -12,7 +12,7 @@ mod host_keys;
 mod host_name;
 pub(crate) mod image_store;
 mod ingress;
-mod install_docker;
+pub(crate) mod install_docker;
 pub(crate) mod join;
 mod last_boot;
 mod log_rotation;

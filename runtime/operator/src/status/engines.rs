@@ -88,6 +88,7 @@ impl Report {
     pub(super) fn check_engines(&mut self, view: &ClusterView) {
         self.warnings.extend(defect_warnings(&view.engines()));
         self.warnings.extend(self.version_warning(view));
+        self.warnings.extend(self.installation_warning(view));
         self.warnings.extend(self.store_warning(view));
         for member in &mut self.members {
             if member.is_manager() && member.facts.iter().any(|it| it.lacks_raft_state) {
@@ -122,6 +123,22 @@ impl Report {
             Kitc::Logs(first.into()),
             view.restart_command(first),
             after.unwrap_or_default()
+        ))
+    }
+
+    /// Names the failed installations that leave the declared version, as a change of the source may.
+    fn installation_warning(&self, view: &ClusterView) -> Option<String> {
+        let has_failed = |member: &&MemberReport| {
+            member.facts.iter().any(|it| it.has_failed_installation)
+                && view.other_version(member).is_none()
+        };
+        let first = &self.members.iter().find(has_failed)?.address;
+        Some(format!(
+            "{}: the installation of Docker has failed, so its former packages run. `{}` shows why, and \
+             `{}` tries again",
+            self.names_of(has_failed)?,
+            Kitc::Logs(first.into()),
+            view.restart_command(first)
         ))
     }
 

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use super::is_due;
 use crate::boot::disk::{room_to_grow, usage};
 use crate::boot::image_store::ImageStore;
+use crate::boot::install_docker::INSTALLATION_FAILED;
 use crate::boot::maintenance::requires_reboot;
 use crate::boot::new_cluster::DOCKER_STATE;
 use crate::boot::{BootPaths, Steps};
@@ -113,6 +114,7 @@ impl<'a> Collector<'a> {
             reboot_required: self.requires_reboot().await,
             disks: self.disks().await,
             hides_images: self.hides_images,
+            has_failed_installation: self.paths.file(INSTALLATION_FAILED).exists(),
             lacks_raft_state: self.lacks_raft_state().await,
             contents: self.contents(steps).await,
             witness: Some(self.offers.report(endpoints, own, &mesh).await),
