@@ -26,11 +26,14 @@ const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
 /// Timeout of a step. One takes a fraction of a second, but pulls can keep a disk busy.
 const STEP_TIMEOUT: Duration = Duration::from_secs(45);
 
+/// True if this program needs no libraries, which the empty image lacks.
+const IS_STATIC: bool = cfg!(target_feature = "crt-static");
+
 impl Engine {
     /// Runs `program --version` in a container, and removes that with its image.
     ///
     /// # Errors
-    /// If Docker does not start it.
+    /// If Docker does not start it, or it fails.
     pub async fn run_probe_container(&self, program: &Path) -> Result<(), EngineError> {
         let first = self.remove_probe(NAMES[0]).await;
         let name = first.or(self.remove_probe(NAMES[1]).await)?;
@@ -80,10 +83,18 @@ impl Engine {
         })
         .await?;
         // Tools that watch Docker's events would report a container that is killed.
-        let _ = self
+        let end = self
             .send_json(&format!("/containers/{name}/wait"), Some(&json!({})))
             .await;
-        Ok(())
+        // Docker reports a start if runc reaches the program's `execve`, which a profile of AppArmor
+        // or seccomp may still refuse.
+        match end.ok().and_then(|it| it["StatusCode"].as_i64()) {
+            Some(code) if code != 0 && IS_STATIC => Err(EngineError::Refused {
+                status: 500,
+                message: format!("a container ends at its start, with exit code {code}"),
+            }),
+            _ => Ok(()),
+        }
     }
 
     async fn import_empty_image(&self) -> Result<(), EngineError> {
@@ -99,5 +110,22 @@ impl Engine {
                 .await
         };
         self.send_request(STEP_TIMEOUT, import).await.map(drop)
+    }
+}
+
+#[cfg(all(test, target_feature = "crt-static"))]
+mod tests {
+    use crate::engine::tests::{FakeEngine, reply};
+
+    #[tokio::test]
+    async fn container_that_ends_with_an_error_fails_the_probe() {
+        let error_of = async |code: u8| {
+            let end = format!(r#"{{"StatusCode": {code}}}"#);
+            let fake = FakeEngine::with_replies(vec![reply("{}"), reply(""), reply(&end)]);
+            let result = fake.engine.start_probe("probe", "/kitc".as_ref()).await;
+            result.err().map(|error| error.to_string())
+        };
+        assert_eq!(error_of(0).await, None);
+        assert!(error_of(159).await.unwrap().ends_with("exit code 159"));
     }
 }
