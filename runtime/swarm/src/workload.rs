@@ -22,6 +22,9 @@ use crate::service_stop::{STOP_LABEL, parse_stop, stop_constraint};
 /// Maximum length of a task's error. A node chooses the text.
 const MAX_ERROR_CHARS: usize = 200;
 
+/// Error of a task that [`lacks_address`].
+const NO_ADDRESS: &str = "Docker gives its task no address, so one of its networks may be full";
+
 /// Time after a change of a service in which Docker creates its first tasks.
 const FIRST_TASKS_WITHIN: SignedDuration = SignedDuration::from_secs(10);
 
@@ -441,6 +444,13 @@ fn hang_of(state: models::TaskState, since: Timestamp) -> Option<String> {
         .then(|| format!("{} {state} for more than {minutes} minutes", Task::HANGS))
 }
 
+/// True if a task has been new for two minutes. Docker's allocator keeps it there without an error
+/// while a network has no free address.
+fn lacks_address(task: &models::Task) -> bool {
+    let is_old = |at| Timestamp::now().duration_since(at) > SignedDuration::from_mins(2);
+    state_of(task) == Some(models::TaskState::NEW) && time_of(&task.created_at).is_some_and(is_old)
+}
+
 /// Converts the tasks of one service, the oldest first.
 fn tasks_of(tasks: Vec<models::Task>) -> Vec<Task> {
     use models::TaskState as Docker;
@@ -448,9 +458,11 @@ fn tasks_of(tasks: Vec<models::Task>) -> Vec<Task> {
     let mut failures_in_a_row: BTreeMap<Result<i64, Option<String>>, usize> = BTreeMap::new();
     let mut converted = Vec::new();
     for task in tasks {
+        let lacks_address = lacks_address(&task);
         let status = task.status.unwrap_or_default();
         let node = task.node_id.filter(|id| !id.is_empty());
         let error = status.err.filter(|error| !error.is_empty());
+        let error = error.or_else(|| lacks_address.then(|| NO_ADDRESS.to_owned()));
         let slot = task
             .slot
             .filter(|slot| *slot > 0)
@@ -468,6 +480,8 @@ fn tasks_of(tasks: Vec<models::Task>) -> Vec<Task> {
             _ if !is_wanted => None,
             Some(Docker::RUNNING) => Some(TaskState::Running),
             Some(Docker::PENDING) if error.is_some() => Some(TaskState::Unplaced),
+            // Not `Unplaced`, for which a group would grow.
+            _ if lacks_address => Some(TaskState::Failed),
             _ if *failures >= Task::FAILURES_OF_A_LOOP => Some(TaskState::Restarting),
             _ => Some(TaskState::Starting),
         };
@@ -585,6 +599,22 @@ mod tests {
             });
             let web = read(replicated(&json!({})), &[task]).await;
             assert_eq!(web.tasks[0].error.is_some(), hangs, "{state}");
+        }
+    }
+
+    #[tokio::test]
+    async fn task_that_stays_new_has_failed_for_lack_of_an_address() {
+        for (age, state, error) in [
+            (1, TaskState::Starting, None),
+            (3, TaskState::Failed, Some(NO_ADDRESS)),
+        ] {
+            let at = (Timestamp::now() - SignedDuration::from_mins(age)).to_string();
+            let task = json!({
+                "ServiceID": "s", "CreatedAt": at,
+                "DesiredState": "running", "Status": { "State": "new" },
+            });
+            let task = read(replicated(&json!({})), &[task]).await.tasks.remove(0);
+            assert_eq!((task.state, task.error.as_deref()), (state, error));
         }
     }
 
