@@ -56,31 +56,56 @@ pub fn has(ip: IpAddr) -> bool {
     interface_with(ip).is_some()
 }
 
-/// Returns the name of the interface whose network has the address `neighbor`.
+/// Returns the name of the interface with the smallest network that has the address `neighbor`, as
+/// the kernel's routes do. A VLAN may be part of the network of another interface.
 #[must_use]
 pub fn interface_for(neighbor: Ipv4Addr) -> Option<String> {
-    let is_near = |interface: &Interface| {
-        matches!(&interface.addr, IfAddr::V4(address)
-            if address.ip != neighbor && address.ip & address.netmask == neighbor & address.netmask)
-    };
-    find_interface(is_near)
+    let interfaces = if_addrs::get_if_addrs().ok()?;
+    let networks = interfaces.iter().filter_map(|it| match &it.addr {
+        IfAddr::V4(address) => Some((it, address.ip, address.netmask)),
+        IfAddr::V6(_) => None,
+    });
+    nearest(networks, neighbor).map(name_of)
+}
+
+/// Returns the first interface with the longest prefix. Each has an address and its netmask.
+fn nearest<T>(
+    networks: impl IntoIterator<Item = (T, Ipv4Addr, Ipv4Addr)>,
+    neighbor: Ipv4Addr,
+) -> Option<T> {
+    networks
+        .into_iter()
+        .filter(|&(_, ip, netmask)| ip != neighbor && ip & netmask == neighbor & netmask)
+        .min_by_key(|&(_, _, netmask)| !netmask)
+        .map(|(interface, ..)| interface)
 }
 
 /// Returns the name of the interface with this address.
 #[must_use]
 pub fn interface_with(ip: IpAddr) -> Option<String> {
-    find_interface(|interface| interface.ip() == ip)
+    let interfaces = if_addrs::get_if_addrs().ok()?;
+    interfaces.iter().find(|it| it.ip() == ip).map(name_of)
 }
 
 /// Returns its name without the label that a second address may have, as in `eth0:1`.
-fn find_interface(is_wanted: impl Fn(&Interface) -> bool) -> Option<String> {
-    let interface = if_addrs::get_if_addrs().ok()?.into_iter().find(is_wanted)?;
-    interface.name.split(':').next().map(str::to_owned)
+fn name_of(interface: &Interface) -> String {
+    interface.name.split(':').take(1).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn address_is_on_the_interface_with_the_smallest_network() {
+        let networks = [
+            ("eth0", [10, 0, 0, 5].into(), [255, 255, 0, 0].into()),
+            ("vlan", [10, 0, 5, 2].into(), [255, 255, 255, 0].into()),
+        ];
+        assert_eq!(nearest(networks, [10, 0, 5, 10].into()), Some("vlan"));
+        assert_eq!(nearest(networks, [10, 0, 6, 10].into()), Some("eth0"));
+        assert_eq!(nearest(networks, [10, 1, 0, 10].into()), None);
+    }
 
     #[test]
     fn address_that_can_only_be_bound_is_not_the_own_one() {
