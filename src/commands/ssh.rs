@@ -88,7 +88,7 @@ impl Ssh {
 
     /// Replaces this process by the shell, the command, or the program that shows the logs.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let line = (!self.command.is_empty()).then(|| self.command.join(" "));
+        let line = (!self.command.is_empty()).then(|| shell_line(&self.command));
         let (logs, lines, follow) = (
             self.logs,
             self.lines.to_string(),
@@ -121,6 +121,18 @@ impl Ssh {
     }
 }
 
+/// Returns the line for the machine's shell. Messages suggest commands with `sudo`, and a machine
+/// that root logs in to may lack it.
+fn shell_line(words: &[String]) -> String {
+    const OPTIONAL_SUDO: &str =
+        r#"sh -c 'test "$(id -u)" != 0 || command -v sudo >/dev/null || shift; exec "$@"' sh"#;
+    let line = words.join(" ");
+    match line.starts_with("sudo ") {
+        true => format!("{OPTIONAL_SUDO} {line}"),
+        false => line,
+    }
+}
+
 /// Returns the command of a program with its first arguments.
 fn command(words: &[String]) -> Command {
     let mut command = Command::new(words.first().map_or("", String::as_str));
@@ -135,4 +147,36 @@ pub(super) fn exec(command: &mut Command) -> Failure {
         codes::NO_LOGIN,
         format!("cannot run {}: {error}", command.get_program().display()),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    /// Runs `sudo /bin/echo works` on a machine that has only `sh`, `id` and these programs.
+    fn output_as(user: u32, programs: &[(&str, &str)]) -> String {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, target) in [("sh", "/bin/sh")].iter().chain(programs) {
+            symlink(target, directory.path().join(name)).unwrap();
+        }
+        // With `-u`, sh reads the script from its input.
+        symlink("/bin/sh", directory.path().join("id")).unwrap();
+        let input = directory.path().join("input");
+        std::fs::write(&input, format!("echo {user}")).unwrap();
+        let output = Command::new("/bin/sh")
+            .args(["-c", &shell_line(&["sudo /bin/echo works".to_owned()])])
+            .env("PATH", directory.path())
+            .stdin(std::fs::File::open(input).unwrap())
+            .output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    }
+
+    #[test]
+    fn only_root_runs_a_command_without_the_sudo_that_it_lacks() {
+        assert_eq!(output_as(0, &[]), "works\n");
+        assert_eq!(output_as(1000, &[]), "");
+        assert_eq!(output_as(0, &[("sudo", "/bin/echo")]), "/bin/echo works\n");
+    }
 }
