@@ -122,13 +122,11 @@ impl Keepalived {
         loop {
             let order = wanted.borrow_and_update().clone();
             let running = self.running_instances();
+            let of_order = Vec::from_iter(order.iter().flat_map(|it| instances_of(it, &running)));
+            neighbors.listen(&of_order);
+            let of_order = neighbors.avoid(&of_order, &running);
             let instances = match order.as_ref().filter(|order| order.serves) {
-                Some(order) => switches.step(
-                    instances_of(order, &running),
-                    &running,
-                    order.report_every,
-                    holds,
-                ),
+                Some(order) => switches.step(of_order, &running, order.report_every, holds),
                 None => Vec::new(),
             };
             let stays = |old: &Instance| instances.iter().any(|it| it.address.ip == old.address.ip);
@@ -148,7 +146,10 @@ impl Keepalived {
                         (Instant::now(), fault)
                     });
             }
-            neighbors.listen(&instances);
+            let neighbor_of = |ip| {
+                let instance = instances.iter().find(|it| it.address.ip == ip)?;
+                neighbors.router_with(instance.address.vrrp_id, instance)
+            };
             state.send_if_modified(|states| {
                 let next =
                     order
@@ -162,7 +163,7 @@ impl Keepalived {
                                 holds,
                                 since: same.map_or_else(Instant::now, |state| state.since),
                                 fault: failure.map(|(_, fault)| fault),
-                                neighbor: neighbors.of(ip),
+                                neighbor: neighbor_of(ip),
                                 has_password: order.iter().all(|it| it.legacy_ip != Some(ip)),
                             }
                         });

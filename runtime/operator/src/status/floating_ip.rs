@@ -50,7 +50,7 @@ impl Report {
         }
     }
 
-    fn check_floating_ip(&mut self, name: &str, FloatingIp { ip, vrrp_id }: FloatingIp) {
+    fn check_floating_ip(&mut self, name: &str, FloatingIp { ip, .. }: FloatingIp) {
         let ip = IpAddr::V4(ip);
         // A node that the Swarm does not report as ready may have the address nevertheless.
         let may_hold = |member: &&MemberReport| {
@@ -95,8 +95,8 @@ impl Report {
             ));
         } else if let Some(router) = nodes.iter().find_map(|(_, facts)| facts.neighbor) {
             self.warnings.push(format!(
-                "the router {router} uses the VRRP ID {vrrp_id} of the floating IP {ip}, and may log \
-                 Kit's advertisements as errors: give {name} another `vrrp_id`"
+                "the router {router} uses the VRRP ID of the floating IP {ip}, so Kit changes to \
+                 another ID. If this warning stays, give {name} another `vrrp_id`"
             ));
         }
         let is_known = nodes.len() >= expected;

@@ -3,7 +3,7 @@
 //! Routers with the same VRRP ID hold one election, even for different addresses (keepalived 2.3.3,
 //! acassen/keepalived#2444). So Kit uses VRRP 2, with the address as the password: a router discards
 //! an advertisement with another version or authentication (RFC 3768 and RFC 9568, section 7.1).
-//! The password is no secret. Unicast or another multicast group would need other rules in firewalls.
+//! The password is no secret. It protects both until [`super::neighbors`] has chosen another ID.
 
 use std::net::IpAddr;
 
