@@ -7,7 +7,8 @@ use std::net::IpAddr;
 use itertools::Itertools as _;
 use kit_model::{
     Address, Availability, Condition, GroupSpec, Inventory, Machine, MachineState, Node, NodeId,
-    NodeRole, NodeState, OperationKind, Reachability, Role, Spec, SwarmView, Timestamp, Volume,
+    NodeRole, NodeState, OperationKind, Phase, Reachability, Role, Spec, SwarmView, Timestamp,
+    Volume,
 };
 use kit_planner::{Drift, DriftKind, ObservedMember, observe_members};
 use serde::Serialize;
@@ -261,7 +262,10 @@ impl ClusterView {
                     .collect(),
                 facts: None,
                 drift: drift.map(|drift| drift.why.clone()),
-                operation,
+                operation: self
+                    .last_state()
+                    .and_then(|state| state.intent(&address))
+                    .map(|it| reported_kind(it.kind, it.phase)),
                 conditions: Vec::new(),
                 failures: self
                     .last_state()
@@ -388,4 +392,25 @@ fn has_existed(member: &ObservedMember<'_>) -> bool {
     !member.nodes.is_empty()
         || member.volume().is_some_and(|volume| volume.formed)
         || member.machines.iter().any(is_down)
+}
+
+/// Returns the kind of an operation in the user's terms. The cluster state stores a drain or a change of
+/// labels as a repair, although nothing has failed.
+const fn reported_kind(kind: OperationKind, phase: Phase) -> OperationKind {
+    match (kind, phase) {
+        (OperationKind::Repair, Phase::Evict | Phase::Undo) => OperationKind::Update,
+        _ => kind,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn drain_is_not_reported_as_a_repair() {
+        let kind_at = |phase| reported_kind(OperationKind::Repair, phase);
+        assert_eq!(kind_at(Phase::Evict), OperationKind::Update);
+        assert_eq!(kind_at(Phase::Reboot), OperationKind::Repair);
+    }
 }
