@@ -5,7 +5,7 @@ use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use kit_model::{DiskFacts, Kitc, Level, MachineFacts};
-use kit_operator::{ControllerStatus, Health, Operator, Report};
+use kit_operator::{ControllerStatus, Health, Operator, Report, ServicesReport};
 
 use super::status_cache::ClusterStatus;
 
@@ -207,8 +207,18 @@ fn conditions_of(report: &Report, out: &mut Exposition) {
     }
 }
 
+/// Returns the number of tasks that each service lacks. Docker wants none for a global service that
+/// fits no node, and that counts as one.
+fn missing_tasks(services: &ServicesReport) -> BTreeMap<&str, u32> {
+    let down = services.down.iter().map(|name| (name.as_str(), 1));
+    let lacking = services.lacking.iter();
+    down.chain(lacking.map(|it| (it.service.as_str(), it.wanted.saturating_sub(it.running))))
+        .collect()
+}
+
 fn services_of(report: &Report, out: &mut Exposition) {
     if let Some(services) = &report.services {
+        let missing = missing_tasks(services);
         out.gauge(
             "kit_services",
             "Services of the Swarm, without jobs.",
@@ -217,18 +227,15 @@ fn services_of(report: &Report, out: &mut Exposition) {
         out.gauge(
             "kit_services_lacking_tasks",
             "Services with fewer healthy tasks than they should have.",
-            services.lacking.len(),
+            missing.len(),
         );
         out.family(
             "kit_service_missing_tasks",
             GAUGE,
             "Tasks that a service lacks, for the first 50 such services.",
         );
-        for shortage in services.lacking.iter().take(MAX_SERVICES) {
-            out.sample(
-                &[("service", &shortage.service)],
-                shortage.wanted.saturating_sub(shortage.running),
-            );
+        for (service, count) in missing.into_iter().take(MAX_SERVICES) {
+            out.sample(&[("service", service)], count);
         }
     }
 }
@@ -432,6 +439,15 @@ impl Exposition {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn global_service_without_a_node_lacks_a_task() {
+        let services = ServicesReport {
+            down: vec!["agent".to_owned()],
+            ..ServicesReport::default()
+        };
+        assert_eq!(missing_tasks(&services), [("agent", 1)].into());
+    }
 
     #[test]
     fn labels_are_escaped() {
