@@ -12,9 +12,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use parking_lot::Mutex;
-use sha2::{Digest as _, Sha256};
 
-use crate::own_program::{OWN_PROGRAM, own_sha256, sha256_of};
+use crate::own_program::{OWN_PROGRAM, own_sha256, sha256_of, sha256_of_file};
 use crate::process::last_error_line;
 use crate::{PathError, atomic_file};
 
@@ -203,15 +202,15 @@ impl MachineProgram {
     }
 
     fn read(path: PathBuf) -> Result<(Architecture, Self), ProgramError> {
-        let bytes = std::fs::read(&path)
-            .map_err(|error| ProgramError::Unreadable(PathError::at(&path)(error)))?;
+        let unreadable = |error| ProgramError::Unreadable(PathError::at(&path)(error));
+        let bytes = std::fs::read(&path).map_err(unreadable)?;
         // The compiler must keep the mark in this program as one text.
         let mark = std::hint::black_box(VERSION_MARK).as_bytes();
         let architecture = Architecture::from_program(&bytes)
             .filter(|_| memchr::memmem::find(&bytes, mark).is_some())
             .ok_or_else(|| ProgramError::OtherProgram(path.clone()))?;
         let program = Self {
-            sha256: format!("{:x}", Sha256::digest(&bytes)),
+            sha256: sha256_of(&bytes[..]).map_err(unreadable)?,
             location: Location::File(path),
         };
         Ok((architecture, program))
@@ -313,11 +312,11 @@ fn curl(url: &str, options: &[&str]) -> io::Result<Vec<u8>> {
 /// Returns the file with this hash in `cache`. Downloads it if it is missing or damaged.
 fn download(url: &str, sha256: &str, cache: &Path) -> io::Result<PathBuf> {
     let path = cache.join(format!("kitc-{sha256}"));
-    if sha256_of(&path).is_ok_and(|cached| cached == sha256) {
+    if sha256_of_file(&path).is_ok_and(|cached| cached == sha256) {
         return Ok(path);
     }
     let bytes = curl(url, &["--max-time", "600"])?;
-    let found = format!("{:x}", Sha256::digest(&bytes));
+    let found = sha256_of(&bytes[..])?;
     if found != sha256 {
         let problem = format!("expected SHA-256 {sha256}, found {found}");
         return Err(io::Error::other(problem));
@@ -339,7 +338,7 @@ mod tests {
     fn write_program(path: &Path, machine: u8, text: &str) -> String {
         let header = [&b"\x7fELF\x02\x01"[..], &[0; 12], &[machine, 0]].concat();
         std::fs::write(path, [&header, text.as_bytes()].concat()).unwrap();
-        sha256_of(path).unwrap()
+        sha256_of_file(path).unwrap()
     }
 
     /// Publishes a release in `directory`. Returns the program that its `kitc` for macOS knows.
@@ -402,7 +401,7 @@ mod tests {
         let path = directory.path().join("kitc-linux-arm64");
 
         let program = known.clone().for_architecture(&arm64()).unwrap();
-        assert_eq!(program.sha256(), sha256_of(&path).unwrap());
+        assert_eq!(program.sha256(), sha256_of_file(&path).unwrap());
         assert_eq!(program.url(), Some(&*format!("file://{}", path.display())));
 
         let riscv = Architecture::from_name("riscv64");
@@ -424,7 +423,7 @@ mod tests {
         std::fs::write(&release, "for Linux").unwrap();
         let (url, sha256) = (
             format!("file://{}", release.display()),
-            sha256_of(&release).unwrap(),
+            sha256_of_file(&release).unwrap(),
         );
 
         let error = download(&url, &"0".repeat(64), &cache).unwrap_err();

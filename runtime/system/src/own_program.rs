@@ -1,11 +1,11 @@
 //! The running `kitc`: its file and its hash. Managers send it to new machines.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 use std::sync::OnceLock;
 
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 
 /// Path of the running program, even if its file was replaced since.
 pub const OWN_PROGRAM: &str = "/proc/self/exe";
@@ -81,14 +81,24 @@ pub fn own_sha256() -> io::Result<&'static str> {
     if let Some(known) = KNOWN.get() {
         return Ok(known);
     }
-    let digits = sha256_of(Path::new(OWN_PROGRAM))?;
+    let digits = sha256_of_file(Path::new(OWN_PROGRAM))?;
     Ok(KNOWN.get_or_init(|| digits))
 }
 
-pub(crate) fn sha256_of(path: &Path) -> io::Result<String> {
-    let mut hash = Sha256::new();
-    io::copy(&mut File::open(path)?, &mut hash)?;
-    Ok(format!("{:x}", hash.finalize()))
+pub(crate) fn sha256_of_file(path: &Path) -> io::Result<String> {
+    sha256_of(BufReader::with_capacity(1 << 16, File::open(path)?))
+}
+
+/// Returns the SHA-256 of a program in hexadecimal digits. A plan for new machines waits for it, and
+/// `sha2` takes most of a second on a processor without instructions for SHA.
+pub(crate) fn sha256_of(mut program: impl BufRead) -> io::Result<String> {
+    let mut hash = Context::new(&SHA256);
+    while let bytes @ [_, ..] = program.fill_buf()? {
+        hash.update(bytes);
+        let length = bytes.len();
+        program.consume(length);
+    }
+    Ok(hex::encode(hash.finish()))
 }
 
 /// True if the file of the running program was replaced, as `kitc upgrade` does.
@@ -142,6 +152,13 @@ sha256sum <kitc | grep -qf kitc.sha256 && grep -lx former kitc kitc.old 2>/dev/n
             ("HEALTHY", health_check),
         ]);
         String::from_utf8(shell.output().unwrap().stdout).unwrap()
+    }
+
+    #[test]
+    fn hash_is_that_of_sha256sum() {
+        let printed = Command::new("sha256sum").arg("/bin/bash").output().unwrap();
+        let hash = sha256_of_file(Path::new("/bin/bash")).unwrap();
+        assert_eq!(printed.stdout, format!("{hash}  /bin/bash\n").as_bytes());
     }
 
     #[test]
