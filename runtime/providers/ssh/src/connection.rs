@@ -160,7 +160,7 @@ impl Route {
     }
 
     /// Returns the command that starts `kitc host`. Unless it `enrolls`, a host without a record
-    /// says so: it may have no `kitc`. A `shared` login then stays open until its input ends.
+    /// says so: it may have no `kitc`.
     fn command(&self, enrolls: bool, shared: Option<&SharedLogin>) -> Command {
         let connect = format!("-oConnectTimeout={CONNECT_S}");
         match self {
@@ -176,11 +176,7 @@ impl Route {
             Self::Operator(login) => {
                 let record = Path::new(BOOT_DOCUMENT).with_file_name(HOST_RECORD);
                 let needs = if enrolls { KITC.into() } else { record };
-                let stay = shared.map_or("", |_| "; exec cat");
-                let line = format!(
-                    "test -e {} && exec {KITC} host; echo {PREFIX}{NOT_ENROLLED}{stay}",
-                    needs.display()
-                );
+                let line = start_once_exists(&needs, &format!("{KITC} host"));
                 let options = shared.map(SharedLogin::master_options);
                 let mut command = login.batch_command(&options.unwrap_or_default());
                 command.arg(format!("{AS_ROOT} sh -c '{line}'"));
@@ -188,6 +184,15 @@ impl Route {
             }
         }
     }
+}
+
+/// Returns a shell script that starts `program` if `file` exists. Otherwise it says that the host is
+/// not enrolled, and looks again for each line of its input. A first plan asks six times.
+fn start_once_exists(file: &Path, program: &str) -> String {
+    format!(
+        "until test -e {}; do echo {PREFIX}{NOT_ENROLLED}; read -r _ || exit 0; done; exec {program}",
+        file.display()
+    )
 }
 
 /// Open connection to `kitc host`.
@@ -275,6 +280,17 @@ impl Session {
         let first = first.map_err(|_| ConnectionError::LoginTimeout)??;
         session.is_enrolled = first == READY;
         Ok(session)
+    }
+
+    /// Asks a host that was not enrolled whether it is now.
+    async fn update_enrollment(&mut self) -> Result<(), ConnectionError> {
+        if !self.is_enrolled {
+            self.input.write_all(b"\n").await?;
+            let answer = timeout(READ_TIMEOUT, self.line(MAX_REPORT_BYTES)).await;
+            self.is_enrolled =
+                answer.map_err(|_| ConnectionError::NoAnswer(READ_TIMEOUT))?? == READY;
+        }
+        Ok(())
     }
 
     /// Sends a request and returns the host's answer. After the outer error, the request may still
@@ -444,7 +460,11 @@ impl Connection {
     ) -> Result<Option<T>, ConnectionError> {
         loop {
             let is_new = open_session.is_none();
-            let mut session = if let Some(session) = open_session.take() {
+            let mut session = if let Some(mut session) = open_session.take() {
+                if session.update_enrollment().await.is_err() {
+                    // The connection has ended since. A new login finds the reason.
+                    continue;
+                }
                 session
             } else {
                 // Without its directory, the tunnel logs in again.
@@ -455,10 +475,13 @@ impl Connection {
                 Session::open_shared(&self.route, false, shared.map(Arc::new)).await?
             };
             if !session.is_enrolled {
-                *self.unused_login.lock() = session.shared.clone().map(|shared| KeptLogin {
-                    shared,
-                    _session: Some(session),
-                });
+                match session.shared.clone() {
+                    Some(shared) => {
+                        let _session = Some(session);
+                        *self.unused_login.lock() = Some(KeptLogin { shared, _session });
+                    }
+                    None => *open_session = Some(session),
+                }
                 return Ok(None);
             }
             match timeout(READ_TIMEOUT, session.send_request(request)).await {
@@ -509,6 +532,31 @@ mod tests {
             );
         }
         assert!(!settings.contains("knownhostscommand"), "{settings}");
+    }
+
+    #[test]
+    fn one_session_sees_that_the_host_is_enrolled_later() {
+        use std::io::{BufRead as _, Write as _};
+
+        let directory = tempfile::tempdir().unwrap();
+        let record = directory.path().join(HOST_RECORD);
+        let mut shell = Command::new("sh")
+            .args(["-c", &start_once_exists(&record, "echo started")])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut input = shell.stdin.take().unwrap();
+        let mut lines = io::BufReader::new(shell.stdout.take().unwrap()).lines();
+        let mut answer = || lines.next().unwrap().unwrap();
+
+        assert_eq!(answer(), "kit: not enrolled");
+        writeln!(input).unwrap();
+        assert_eq!(answer(), "kit: not enrolled");
+        std::fs::write(&record, "").unwrap();
+        writeln!(input).unwrap();
+        assert_eq!(answer(), "started");
+        assert!(shell.wait().unwrap().success());
     }
 
     #[test]
