@@ -26,6 +26,8 @@ largest_packet() { # IP/PORT
   good=128 lost=$((limit + 1)) size=$limit
   while [ $((good + 1)) -lt $lost ]; do
     if arrives "$1" "$size"; then good=$size; else lost=$size; fi
+    # Other probes can use up the refusals, as those of a second `kitc apply`. So the result is checked again.
+    if [ $((good + 1)) = $lost ] && [ $lost -le "$limit" ] && arrives "$1" $lost; then good=$lost lost=$((limit + 1)); fi
     size=$(((good + lost) / 2))
   done
   # After a router has reported its MTU, larger packets arrive in fragments.
