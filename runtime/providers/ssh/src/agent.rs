@@ -280,6 +280,12 @@ impl Agent<'_> {
     ) -> Result<HostRecord, AgentError> {
         match (self.record()?, change) {
             (Some(record), _) if record.enrollment.uid == *uid => Ok(record),
+            (Some(record), Change::Enroll(new)) if record.enrollment.cluster == new.cluster => {
+                Err(fatal(format!(
+                    "another `kitc apply` has just begun to create {} on it; run this one again after that has ended",
+                    new.cluster
+                )))
+            }
             (Some(record), _) => Err(fatal(format!(
                 "it belongs to another cluster, {}",
                 record.enrollment.cluster
