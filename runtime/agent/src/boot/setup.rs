@@ -12,7 +12,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use kit_graph::{MAX_SCRIPT_BYTES, Script, SecretText, Secrets, Value};
-use kit_model::{BootStage, Kitc};
+use kit_model::{Address, BootStage, Kitc};
 use kit_system::file_lock::FileLock;
 use kit_system::{atomic_file, private_directory};
 use tokio::process::Command;
@@ -96,7 +96,9 @@ impl Machine<'_> {
         let lock = lock.map_err(failed)?;
         let (begun, name) = (Instant::now(), host_name::current());
         tokio::select! {
-            result = run(ScriptKind::Setup, &script, &secrets, variables, &paths.document, &paths.run) => result?,
+            result = run(ScriptKind::Setup, &script, &secrets, variables, &paths.document, &paths.run) => {
+                result.map_err(|error| error.with_help(help(&self.document.address)))?;
+            }
             never = self.report_work(BootStage::Setup) => match never {},
         }
         if !self.is_host() && host_name::current() != name {
@@ -172,6 +174,14 @@ fn failed(why: impl Display) -> BootError {
     ScriptKind::Setup.failed(why)
 }
 
+/// Returns what to do about a failed `setup` of `member`.
+fn help(member: &Address) -> String {
+    format!(
+        "`{}` shows its output; it runs again with the next attempt; if the script is wrong, correct it and apply the file again",
+        Kitc::Logs(member.as_str().into())
+    )
+}
+
 /// Removes a file when it goes out of scope.
 struct Removed(PathBuf);
 
@@ -223,11 +233,7 @@ pub(super) async fn run(
         .kill_on_drop(true);
     match command.status().await {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(kind.failed(status).with_help(format!(
-            "the script is {}; `{}` shows its output; it runs again with the next attempt",
-            path.display(),
-            Kitc::Logs("MEMBER".into())
-        ))),
+        Ok(status) => Err(kind.failed(status)),
         Err(error) => Err(kind.failed(format!("cannot run it: {error}"))),
     }
 }
@@ -255,6 +261,11 @@ mod tests {
             text: text.to_owned(),
             variables: variables.into_iter().collect(),
         }
+    }
+
+    #[test]
+    fn help_names_the_member() {
+        assert!(help(&"workers.2".into()).starts_with("`kitc ssh workers.2 --logs` shows"));
     }
 
     #[test]
