@@ -46,6 +46,7 @@ pub use observation::members::{
     ObservedMember, Specs, describe_machine, machine_state, observe_members,
 };
 pub use observation::quorum::{Voters, majority};
+pub use operator::bootstrap::has_other_first_manager;
 pub use operator::change::moves::{Move, addresses_in_plan, missing_moves, moves_between};
 pub use operator::change::refusal::ChangeRefused;
 pub use operator::change::{

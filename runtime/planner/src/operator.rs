@@ -3,7 +3,7 @@
 //!
 //! Once a volume is formed, only the Swarm leader creates anything else.
 
-mod bootstrap;
+pub(crate) mod bootstrap;
 pub(crate) mod change;
 pub(crate) mod restore;
 

@@ -122,6 +122,11 @@ pub(super) fn changes(
     let no_nodes = SwarmView::default();
     let mut observed = observe_members(None, inventory, &no_nodes);
     let pinned = spec.pinned_ips();
+    let has_swarm = state.is_some() || kit_planner::is_formed(inventory);
+    let starts_over = !has_swarm
+        && spec
+            .seed()
+            .is_some_and(|seed| kit_planner::has_other_first_manager(seed, inventory));
     for group in spec.groups.values() {
         for address in &Vec::from_iter(group.addresses()) {
             let member = observed.remove(address).unwrap_or_default();
@@ -134,6 +139,7 @@ pub(super) fn changes(
             };
             let change = comparison
                 .new_machine(&member, inventory, &pinned, &keeps, history)
+                .or_else(|| starts_over.then(|| (Replace, start_over(inventory.wording()))))
                 .or_else(|| Some((Replace, pending_order(address, &member, state?, &keeps)?)))
                 .or_else(|| Some((Update, comparison.update(inventory.wording())?)));
             changes.extend(change.map(|(change, why)| match change {
@@ -146,7 +152,10 @@ pub(super) fn changes(
         let ids = member.live().map(|machine| &machine.id).join(", ");
         let why = match inventory.volume_of(address) {
             _ if ids.is_empty() => continue,
-            _ if inventory.self_reported => REMOVE_HOST.to_owned(),
+            _ if inventory.self_reported && has_swarm => REMOVE_HOST.to_owned(),
+            _ if inventory.self_reported => {
+                "stop Docker; the host and its data are kept".to_owned()
+            }
             Some(volume) => format!("delete machine {ids}; volume {} is kept", volume.id),
             None => format!("delete machine {ids}"),
         };
@@ -155,6 +164,15 @@ pub(super) fn changes(
         changes.push(deletion);
     }
     changes
+}
+
+/// Describes the change of a machine that was created for another first manager.
+fn start_over(wording: Wording) -> String {
+    let what = wording.choose(
+        "replace machine",
+        "stop Docker, run `setup` and start Docker again",
+    );
+    format!("{what}: the first manager has changed before the Swarm was initialized")
 }
 
 /// Describes an order of `kitc replace` that is not carried out yet.

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Condition, CreationKey, CreationSecret, Generation, HostProblem, Machine,
-    MachineState, MemberSpec, Plan, SwarmView, Token,
+    Action, Address, Condition, CreationKey, CreationSecret, Generation, HostProblem, Inventory,
+    Machine, MachineState, MemberSpec, Plan, SwarmView, Token,
 };
 
 use super::{NextStep, OperatorPlanner, add, is_formed, send, terminate};
@@ -114,21 +114,8 @@ impl OperatorPlanner<'_> {
 
     /// Returns the machines of an earlier file that must end before `seed` gets its machine.
     fn machines_to_end(&self, seed: &MemberSpec, first: &ObservedMember<'_>) -> Vec<&Machine> {
-        let has_key = |machine: &Machine| machine.ownership.token.is_marked();
-        let is_elsewhere = |it: &Machine| {
-            it.ownership.address != seed.address || it.ip.is_some_and(|ip| Some(ip) != seed.ip)
-        };
-        let has_moved = self
-            .inventory
-            .machines
-            .iter()
-            .any(|it| has_key(it) && is_elsewhere(it))
-            && !first
-                .machines
-                .iter()
-                .any(|it| has_key(it) && !is_elsewhere(it));
         let live = self.inventory.live_machines();
-        if has_moved {
+        if has_other_first_manager(seed, self.inventory) {
             // All others wait for the former first manager. It goes last, because only it shows that.
             let (former, others): (Vec<_>, Vec<_>) = live.partition(|it| has_key(it));
             if others.is_empty() { former } else { others }
@@ -275,6 +262,22 @@ impl OperatorPlanner<'_> {
         }
         self.unless_pending(address, Action::CreateMachine(Arc::new(request)), why)
     }
+}
+
+/// True if the creation of a cluster has begun with another first manager than `seed`, or with
+/// another IP address of it. All machines then start over, because they wait for that one.
+#[must_use]
+pub fn has_other_first_manager(seed: &MemberSpec, inventory: &Inventory) -> bool {
+    let is_elsewhere = |it: &Machine| {
+        it.ownership.address != seed.address || it.ip.is_some_and(|ip| Some(ip) != seed.ip)
+    };
+    let first_managers = || inventory.machines.iter().filter(|it| has_key(it));
+    first_managers().next().is_some() && first_managers().all(is_elsewhere)
+}
+
+/// True for a machine that was created as a first manager.
+fn has_key(machine: &Machine) -> bool {
+    machine.ownership.token.is_marked()
 }
 
 /// Returns the addresses of the volumes that a member may have.
