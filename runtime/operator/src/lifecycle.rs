@@ -3,6 +3,7 @@
 
 pub(crate) mod bootstrap;
 pub(crate) mod destroy;
+mod first_manager;
 pub(crate) mod kept_volumes;
 mod outage;
 mod resources;

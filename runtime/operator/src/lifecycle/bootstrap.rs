@@ -17,6 +17,7 @@ use kit_system::random::random_uid;
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, private_directory};
 use tokio::time::Instant;
 
+use super::first_manager::FirstManager;
 use crate::driver::Driver;
 use crate::driver::boots::LOGIN_HELP;
 use crate::follow::targets_of;
@@ -50,7 +51,8 @@ impl Operator {
     /// first manager, which then initialized the Swarm with the given revision.
     ///
     /// # Errors
-    /// If the provider refuses permanently, or the Swarm is not initialized within `timeout`.
+    /// If the provider refuses permanently, another command ends the first manager, or the Swarm is
+    /// not initialized within `timeout`.
     pub async fn bootstrap(
         &self,
         revision: &Revision,
@@ -67,6 +69,7 @@ impl Operator {
         // The other managers get `kitc` from the first one, and report to it.
         let first_manager = spec.managers().get(..1).unwrap_or_default();
         let (mut boot_error, mut next_boot_check) = (None, Instant::now() + BOOT_CHECK_EVERY);
+        let mut first = FirstManager::default();
         loop {
             match driver.list().await {
                 // Checked before each request: once the Swarm is initialized, the operator creates
@@ -97,6 +100,14 @@ impl Operator {
                         &inventory,
                         key.as_ref().filter(|_| !names_other_program(spec)),
                     );
+                    if let Some(seed) = spec.seed() {
+                        first.check(
+                            (&seed.address, &seed.content),
+                            &inventory,
+                            &plan,
+                            boot_error.is_some(),
+                        )?;
+                    }
                     if let Some(result) = driver.send_next(&plan, &inventory, &mut rounds).await? {
                         waits_for = result;
                         // The next step follows at once. The same one is repeated only after a
@@ -144,10 +155,10 @@ impl Operator {
         }
         let help = if boot_error.is_some() && !driver.boots.unreachable.is_empty() {
             LOGIN_HELP
-        } else if self.route() == Route::ProviderOnly {
+        } else if let (Route::ProviderOnly, Some(seed)) = (self.route(), spec.seed()) {
             &format!(
                 "run the same command again to continue; if the first manager runs, `{}` shows its boot",
-                Kitc::Logs("MEMBER".into())
+                Kitc::Logs(seed.address.as_str().into())
             )
         } else {
             "run the same command again to continue"
