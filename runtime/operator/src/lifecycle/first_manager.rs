@@ -57,7 +57,7 @@ impl FirstManager {
             return Ok(());
         }
         let why = format!(
-            "{address} was ended before it initialized the Swarm, probably by another `kitc apply` or by `kitc destroy`"
+            "{address} was ended before it initialized the Swarm, probably by another command that creates or destroys this cluster"
         );
         Err(OperatorError::new(codes::BASE_MOVED, why)
             .with_help("let that command finish; if there is none, run the same command again"))

@@ -282,7 +282,7 @@ impl Agent<'_> {
             (Some(record), _) if record.enrollment.uid == *uid => Ok(record),
             (Some(record), Change::Enroll(new)) if record.enrollment.cluster == new.cluster => {
                 Err(fatal(format!(
-                    "another `kitc apply` has just begun to create {} on it; run this one again after that has ended",
+                    "another command has just begun to create {} on it; run this one again after that has ended",
                     new.cluster
                 )))
             }
