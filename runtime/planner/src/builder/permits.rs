@@ -186,14 +186,16 @@ impl<'s> PlanBuilder<'s> {
         let why = self
             .facts
             .availability_reason(disruption.member, availability);
-        // Otherwise the open operation would restore the former availability, again and again.
+        // Otherwise the open operation would restore the former availability, again and again. It
+        // keeps no restriction of the file: on a new node, that would look like an operator's.
         if self
             .next_state
             .operations
             .get(address)
             .is_some_and(|it| it.availability.is_some())
         {
-            self.state_mut().operation(address)?.availability = Some(availability);
+            self.state_mut().operation(address)?.availability =
+                (availability == Availability::Active).then_some(availability);
         }
         self.push(address, set_availability(node, availability), why)
     }
