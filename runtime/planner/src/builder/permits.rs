@@ -16,7 +16,7 @@ use crate::observation::node_settings::{set_own_label, wanted_labels};
 use crate::observation::saturating_count;
 use crate::scheduling::data::slots_without;
 use crate::scheduling::data_moves::only_node;
-use crate::step::StepResult;
+use crate::step::{StepResult, refuse};
 
 impl<'s> PlanBuilder<'s> {
     /// Adds a request that disrupts nothing.
@@ -172,6 +172,21 @@ impl<'s> PlanBuilder<'s> {
         )
     }
 
+    /// Takes back the moves of services off a paused node that stays, and waits for that. On an
+    /// active node, Docker would stop the task that a service's temporary constraint excludes.
+    pub(crate) fn await_end_of_moves(&mut self, node: &'s Node) -> StepResult {
+        let facts = self.facts;
+        if !facts.state.guard.moving || node.availability != Availability::Pause {
+            return Ok(());
+        }
+        self.staying.insert(&node.id);
+        let mut services = facts.services()?.iter().map(|health| health.service);
+        let leaving = services.find(|service| service.is_leaving(&node.id));
+        refuse(leaving.map(|service| Condition::RestoringService {
+            service: service.name.clone(),
+        }))
+    }
+
     /// Gives a node the labels of the file, or else its availability.
     pub(crate) fn apply_settings(&mut self, permit: Permit<'_, 's>) -> StepResult {
         let disruption = self.redeem(permit, Harm::Settings)?;
@@ -183,6 +198,9 @@ impl<'s> PlanBuilder<'s> {
         let Some(availability) = self.facts.wanted_availability(disruption.member, node) else {
             return Ok(());
         };
+        if availability == Availability::Active {
+            self.await_end_of_moves(node)?;
+        }
         let why = self
             .facts
             .availability_reason(disruption.member, availability);

@@ -11,7 +11,7 @@ use crate::gate::{Cause, Disruption, Harm};
 use crate::life_cycle::demote::demote_worker;
 use crate::life_cycle::load_balancer::check_registered;
 use crate::life_cycle::reboot::reboot_now;
-use crate::step::{Progress, Refusal, StepResult, refuse};
+use crate::step::{Progress, Refusal, StepResult};
 
 /// Reacts to the refusal with which the step of a member has ended, and reports it.
 pub(crate) fn finish_step<'s>(
@@ -164,18 +164,7 @@ pub(super) fn restore_availability<'s>(
     if former.is_none_or(|former| former == node.availability) || plan.next_state.is_held(address) {
         return Ok(Progress::Done);
     }
-    if facts.state.guard.moving && node.availability == Availability::Pause {
-        plan.staying.insert(&node.id);
-        // On an active node, Docker would stop the task that the service's temporary constraint
-        // excludes.
-        let leaving = facts
-            .services()?
-            .iter()
-            .find(|health| health.service.is_leaving(&node.id));
-        refuse(leaving.map(|health| Condition::RestoringService {
-            service: health.service.name.clone(),
-        }))?;
-    }
+    plan.await_end_of_moves(node)?;
     plan.lift_restriction(address, node, "restore its availability")
         .map(Progress::sent)
 }
