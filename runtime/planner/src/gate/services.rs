@@ -3,8 +3,8 @@
 //! The nodes that one plan admits form a wave. Its first node records what services lack already.
 
 use kit_model::{
-    Address, Availability, Condition, GroupSpec, Node, OperationKind, Phase, ServiceGuard,
-    TaskState,
+    Address, Availability, Condition, GroupSpec, Node, Operation, OperationKind, Phase,
+    ServiceGuard, TaskState,
 };
 
 use crate::gate::{Cause, Disruption, Gate, Harm, MemberContext};
@@ -127,12 +127,14 @@ impl<'s> Gate<'_, 's> {
         let is_eviction = disruption.harm == Harm::Evict;
         if has_begun
             || (is_eviction && self.decisions.is_evicting(address))
-            || self.joining_node(disruption)?.is_none()
+            || (self.joining_node(disruption)?.is_none() && !self.begins_outage(disruption)?)
         {
             return Ok(());
         }
         // The update of a manager may wait for the member that needs this IP address.
-        let open = facts.open_wave(is_removal || facts.is_in_the_way(member));
+        let is_urgent = is_removal || facts.is_in_the_way(member);
+        let outage = || self.open_outage().filter(|_| !is_urgent).cloned();
+        let open = facts.open_wave(is_urgent).or_else(outage);
         if let Some(address) = open.filter(|other| other != address) {
             let verdict = disruption.wait_if_begun();
             return Err(verdict
@@ -153,6 +155,23 @@ impl<'s> Gate<'_, 's> {
                     .addresses()
                     .any(|other| facts.is_updated(&other))
         }))
+    }
+
+    /// True if a disruption opens the update of the only manager. That stops its tasks in place, so
+    /// it is a wave of its own.
+    fn begins_outage(&self, disruption: &Disruption<'_, 's>) -> StepResult<bool> {
+        Ok(disruption.harm == Harm::Begin
+            && self.facts.is_only_manager(&disruption.member.address)
+            && disruption.node.is_some_and(Node::is_ready)
+            && !self.facts.services()?.is_empty())
+    }
+
+    /// Returns the only manager if its update is open, also since this plan.
+    fn open_outage(&self) -> Option<&'s Address> {
+        self.facts.spec.managers().first().filter(|manager| {
+            let operation = self.decisions.operation(manager);
+            self.facts.is_only_manager(manager) && operation.is_some_and(Operation::is_update)
+        })
     }
 
     /// No service loses more tasks at a time than its budget (I26).
