@@ -111,6 +111,14 @@ fn each_outage_is_named_with_its_cause() {
             "(1 replica, data on managers.m1) stops during that node's update",
         ),
         (
+            "2 volume=db running@managers.m1 running@workers.1",
+            "(2 replicas, all move to managers.m1) stops during that node's update",
+        ),
+        (
+            "5 volume=db running@managers.m1 running@managers.m1 running@managers.m1 running@managers.m2 running@workers.1",
+            "(5 replicas, up to 3 on one node) loses 3 tasks at a time",
+        ),
+        (
             "1 running@workers.1",
             "(1 replica) is down while it starts on another node",
         ),

@@ -272,6 +272,30 @@ fn effect_of_failing_node(
     })
 }
 
+/// [`effect_on`] for a service that is pinned to its data, and loses some of the `leaving` nodes for
+/// ever. Their tasks crowd on the other nodes of the pin, and then meet the update of one of those.
+fn effect_of_lost_nodes(
+    health: &ServiceHealth<'_>,
+    leaving: &[&Node],
+    spec: &Spec,
+) -> Option<(String, bool)> {
+    let tasks_on = |node: &&Node| health.tasks_on(&node.id);
+    let returns = |node: &&Node| node.address.iter().any(|it| spec.has_volume(it));
+    let with_tasks = leaving.iter().copied().filter(|node| tasks_on(node) > 0);
+    let (returning, lost): (Vec<_>, Vec<_>) = with_tasks.clone().partition(returns);
+    let first = returning.first().filter(|_| !lost.is_empty())?;
+    let remains = |node: &&Node| tasks_on(node) > 0 && lost.iter().all(|it| it.id != node.id);
+    let nodes = health.destinations().filter(remains).count();
+    let fullest = with_tasks.map(|node| tasks_on(&node)).max()?;
+    let crowded = health.most_per_node(saturating_count(nodes)).max(fullest);
+    if crowded < expected(health) {
+        return effect_of_move(health, crowded, &format!(", up to {crowded} on one node"));
+    }
+    let (size, address) = (size_of(health), first.address.as_ref()?);
+    let effect = format!("({size}, all move to {address}) stops during that node's update");
+    Some((effect, false))
+}
+
 /// True if the update of `node` creates the new machine before it drains this one.
 pub(super) fn gets_successor(node: &Node, spec: &Spec) -> bool {
     let group = node
@@ -386,6 +410,9 @@ fn effect_on(
             format!("({size}, data on {address}) stops during that node's update"),
             false,
         ));
+    }
+    if let Some(effect) = effect_of_lost_nodes(health, leaving, spec).filter(|_| waits) {
+        return Some(effect);
     }
     if health.service.reserved != Resources::NONE
         && health.service.mode != ServiceMode::Global
