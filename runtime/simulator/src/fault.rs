@@ -100,7 +100,7 @@ faults! {
     Leave "leave" At 0 "runs `docker swarm leave --force` on the machine";
     RemoveNode "remove-node" At 0 "removes the node, with `docker node rm --force`";
     RewriteDaemonJson "rewrite-daemon-json" At 0 "writes Docker's daemon.json without Kit's labels";
-    Update "update" Operator 0 "commits another image, which updates every machine";
+    Update "update" Operator 0 "commits a change that updates every machine";
     Scale "scale" Operator 0 "commits another number of workers";
     Pin "pin" Operator 0 "commits a member at the IP address of a worker without a name";
     Rename "rename" Operator 0 "commits other names for the groups with a count, or the former ones again";

@@ -451,6 +451,15 @@ fn timeline_says_that_a_command_has_no_effect() {
 }
 
 #[test]
+fn timeline_of_hosts_names_no_image() {
+    let cluster = SimulatedCluster::of_hosts(3, 1).expect("a cluster");
+    let faults = [Fault::parse(FaultKind::Update, "1s").expect("a fault")];
+    let run = Simulator::new(cluster, Policy::default()).run(0, &faults, Duration::ZERO, true);
+    let says = |text| run.lines.iter().any(|line| line.what.contains(text));
+    assert!(says("commits another setup") && !says("image"));
+}
+
+#[test]
 fn demoted_manager_that_waits_for_its_removal_asks_for_no_recovery() {
     let cluster = SimulatedCluster::of_size(5, 0).expect("a cluster");
     let faults = [(FaultKind::Resize, "10s"), (FaultKind::Pause, "35s+10min")]

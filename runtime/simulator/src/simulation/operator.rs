@@ -360,11 +360,12 @@ impl Simulation {
                     .insert(new.revision.clone(), Arc::clone(&new));
                 let next =
                     self.unless_refused(commit_revision(state, &state.revision, &committed, &new))?;
+                let updated = self.cluster.wording().choose("image", "setup");
                 let what = match state.guard.stopped.is_some() && edition.image == 0 {
                     true => {
-                        "goes back to the first image, because the update has stopped".to_owned()
+                        format!("goes back to the first {updated}, because the update has stopped")
                     }
-                    false => describe(&committed, &new),
+                    false => describe(&committed, &new, updated),
                 };
                 Some((next, what))
             }
@@ -853,7 +854,8 @@ pub(super) fn operator_call(id: CallId, address: Address, action: Action) -> Cal
     }
 }
 
-fn describe(old: &Spec, new: &Spec) -> String {
+/// Describes a commit. `updated` names the field that an update of machines changes.
+fn describe(old: &Spec, new: &Spec, updated: &str) -> String {
     if let Some(name) = old
         .groups
         .keys()
@@ -881,7 +883,7 @@ fn describe(old: &Spec, new: &Spec) -> String {
     } else if groups.all(|(old, new)| old.content == new.content) {
         "commits other settings for the same machines"
     } else {
-        "commits another image"
+        &format!("commits another {updated}")
     };
     resized.unwrap_or_else(|| other.to_owned())
 }
