@@ -599,6 +599,27 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn second_creation_of_the_same_cluster_is_named() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = paths_in(directory.path());
+        let agent = Agent {
+            host: Installation { paths: &paths },
+        };
+        let enrollment = crate::provider::tests::enrollment("managers.m1");
+        let record = HostRecord {
+            enrollment: enrollment.clone(),
+            volume: None,
+            machine: None,
+        };
+        agent.write_json(HOST_RECORD, &record).unwrap();
+
+        let (other, enroll) = ("other".into(), Change::Enroll(enrollment));
+        let error = CallError::from(agent.change(&other, enroll).await.unwrap_err());
+        let expected = "another command has just begun to create shop on it";
+        assert!(error.message.starts_with(expected), "{error:?}");
+    }
+
+    #[tokio::test]
     async fn running_setup_is_reported_and_not_interrupted() {
         let directory = tempfile::tempdir().unwrap();
         let paths = paths_in(directory.path());
