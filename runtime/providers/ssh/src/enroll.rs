@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::{Duration, Instant};
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::{join_all, try_join, try_join_all};
 use kit_graph::{Secrets, Value};
-use kit_model::{Address, ClusterUid, Generation, Spec, StepLog, Token};
+use kit_model::{Address, ClusterUid, Generation, RevisionId, Spec, StepLog, Token};
 use kit_system::process::{RootCommand, is_plain};
 use kit_system::random::random_uid;
 
@@ -28,8 +29,14 @@ use super::provider::{
 const ALLOW_DOCKER: &str = r#"PATH=$PATH:/usr/sbin:/sbin
 test "$account" = root || { groupadd -f -r docker && usermod -aG docker "$account"; }"#;
 
+/// Age up to which the plan's comparison is used for a new cluster. Its hosts are inspected again
+/// after a question to the user.
+const COMPARISON_LASTS: Duration = Duration::from_secs(3);
+
 /// Hosts of a file, compared with the cluster.
 pub(super) struct HostComparison {
+    revision: RevisionId,
+    ended_at: Instant,
     list: Option<HostList>,
     reports: Reports,
     /// Hosts that must be enrolled.
@@ -39,6 +46,15 @@ pub(super) struct HostComparison {
 }
 
 impl HostComparison {
+    /// True if it has just found no cluster and no Swarm for `spec`. Each host still refuses an
+    /// enrollment if another command was faster.
+    fn is_fresh_start(&self, spec: &Spec) -> bool {
+        self.list.is_none()
+            && self.takeover.is_none()
+            && self.revision == spec.revision
+            && self.ended_at.elapsed() < COMPARISON_LASTS
+    }
+
     /// True if Kit will start Docker on the host at `ip`, to give it this configuration. An adopted
     /// node keeps running.
     pub(super) fn will_set_up(&self, ip: IpAddr, content: &kit_model::ContentHash) -> bool {
@@ -272,6 +288,8 @@ impl SshProvider {
         }
         all_errors(errors)?;
         Ok(HostComparison {
+            revision: spec.revision.clone(),
+            ended_at: Instant::now(),
             list,
             reports,
             new,
@@ -286,12 +304,17 @@ impl SshProvider {
         spec: &Spec,
         step: StepLog<'_>,
     ) -> Result<Vec<Address>, HostError> {
+        let planned = self.planned.lock().take();
         let HostComparison {
             list: before,
             mut reports,
             new,
             takeover,
-        } = self.compare_hosts(spec).await?;
+            ..
+        } = match planned.filter(|it| it.is_fresh_start(spec)) {
+            Some(planned) => planned,
+            None => self.compare_hosts(spec).await?,
+        };
         let mut list = match &before {
             Some(list) => list.clone(),
             None => {
@@ -309,8 +332,11 @@ impl SshProvider {
             }
         };
         on_all(new.values(), |host| async move {
-            let installed = self.install_program(host, step).await;
-            installed.map_err(|error| error.on_member(&host.target.address, host.ip))
+            let program = self.install_program(host, step);
+            let result = try_join(program, self.allow_docker(host.ip, &host.target)).await;
+            result
+                .map(drop)
+                .map_err(|error| error.on_member(&host.target.address, host.ip))
         })
         .await?;
         let (mut hosts, mut enrolled) = (new.values(), Vec::new());
@@ -344,6 +370,7 @@ impl SshProvider {
             if has_other_login && !new.contains_key(&ip) {
                 let record = async {
                     let facts = Facts::of(&self.login(ip)?).await?;
+                    self.allow_docker(ip, &target).await?;
                     self.record(&list.uid, ip, &target, &facts).await
                 };
                 match record.await {
@@ -391,6 +418,16 @@ impl SshProvider {
         Ok(())
     }
 
+    /// Lets the user of a manager use Docker's socket. See [`ALLOW_DOCKER`].
+    async fn allow_docker(&self, ip: IpAddr, target: &Target) -> Result<(), HostError> {
+        if target.is_manager {
+            let account = target.login.user().unwrap_or("$1");
+            let script = format!("account={account}\n{ALLOW_DOCKER}");
+            run_script(&self.login(ip)?, &script).await?;
+        }
+        Ok(())
+    }
+
     /// Records the member on its host. Its boot installs Docker.
     async fn enroll(&self, uid: &ClusterUid, host: &Candidate) -> Result<Report, HostError> {
         let (login, facts) = (&self.login(host.ip)?, &host.facts);
@@ -418,10 +455,6 @@ impl SshProvider {
         let (address, is_manager, login) = (&target.address, &target.is_manager, self.login(ip)?);
         // The managers keep the user of the file, also if an operator has another one.
         let user = target.login.user();
-        if *is_manager {
-            let script = format!("account={}\n{ALLOW_DOCKER}", user.unwrap_or("$1"));
-            run_script(&login, &script).await?;
-        }
         let enrollment = Enrollment {
             cluster: self.cluster.clone(),
             uid: uid.clone(),

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::agent::{self, HOST_LIST};
 use super::connection::{Connection, KeptLogin, Route, Session};
+use super::enroll::HostComparison;
 use super::error::HostError;
 use super::host_list::{HostEntry, HostList};
 use super::protocol::{Change, HostRecord, NewMachine, Report, Request, VolumeTags, refusal};
@@ -104,6 +105,8 @@ pub(crate) struct SshProvider {
     connections: Mutex<BTreeMap<IpAddr, Arc<Connection>>>,
     /// Logins to new hosts, whose checks and enrollment are a dozen commands.
     shared_logins: Mutex<Vec<(SshLogin, KeptLogin)>>,
+    /// The comparison of the last plan.
+    pub(super) planned: Mutex<Option<HostComparison>>,
     /// The revision and the secrets that a new cluster starts with.
     pub(super) first_revision: Mutex<Option<Arc<[u8]>>>,
     pub(super) first_secrets: Mutex<Secrets>,
@@ -130,6 +133,7 @@ impl SshProvider {
             list: None.into(),
             connections: Mutex::default(),
             shared_logins: Mutex::default(),
+            planned: None.into(),
             first_revision: None.into(),
             first_secrets: Mutex::default(),
         }
@@ -796,6 +800,7 @@ impl Hosts for SshProvider {
         self.check_docker(spec, &hosts, &mut plan)
             .await
             .map_err(error)?;
+        *self.planned.lock() = Some(hosts);
         Ok(plan)
     }
 
