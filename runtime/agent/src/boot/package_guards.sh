@@ -19,7 +19,11 @@ disarm_purge() {
 keep_open_files() {
   file=/etc/systemd/system/containerd.service.d/10-kit.conf
   property() { systemctl show -p "$1" containerd.service | cut -d = -f 2; }
-  if [ -s $file ] || [ "$(property LoadState)" != loaded ]; then return; fi
+  if [ -s $file ]; then
+    [ "$(property NeedDaemonReload)" != yes ] || systemctl daemon-reload
+    return
+  fi
+  [ "$(property LoadState)" = loaded ] || return 0
   soft=$(property LimitNOFILESoft)
   limit=$soft:$(property LimitNOFILE)
   if [ "$soft" = 1024 ]; then
@@ -28,6 +32,8 @@ keep_open_files() {
   fi
   mkdir -p ${file%/*}
   printf '# Written by Kit. Containers inherit this limit.\n[Service]\nLimitNOFILE=%s\n' "$limit" >$file
+  # The limit is in force already, and a reload would delay the join. The next run, with the node's first report, makes up for it.
+  [ "$soft" = 1024 ] || [ "$1" != stopped ] || return 0
   systemctl daemon-reload
   [ "$soft" != 1024 ] || systemctl try-restart containerd.service
 }
