@@ -151,6 +151,11 @@ impl Operator {
 }
 
 impl Operator {
+    /// Lets [`Self::reach`] ask this manager first, which saves the logins to the others.
+    pub(crate) fn expect_leader(&self, manager: Option<&Address>) {
+        *self.last_leader.lock() = manager.cloned();
+    }
+
     /// Finds a manager through which the cluster state can be read. Prefers the Swarm leader: a
     /// follower that lost its connection may return an old state. A Swarm without the cluster state
     /// is the last choice.

@@ -75,6 +75,7 @@ impl Operator {
                 // Checked before each request: once the Swarm is initialized, the operator creates
                 // nothing more.
                 Ok(inventory) if kit_planner::is_formed(&inventory) => {
+                    self.expect_leader(first_manager.first());
                     // A key that stays is worthless once the first machines have joined.
                     let _ = atomic_file::remove(&self.directory().join(CREATION_KEY));
                     if key.is_some()
