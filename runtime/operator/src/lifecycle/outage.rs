@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kit_model::{Address, Approval, ClusterState, Kitc, Spec, Versioned};
+use kit_model::{Address, Approval, ClusterState, Condition, Kitc, Spec, Versioned};
 use kit_planner::Resume;
 use kit_system::{OperatorError, codes};
 
@@ -38,6 +38,7 @@ impl Operator {
         let mut waits_for = "an answer from the manager".to_owned();
 
         loop {
+            let mut obstacle = None;
             if let Ok(reached) = self.reach_for(Some(spec)).await
                 && let Some(Versioned { value: state, .. }) = reached.cluster_state
             {
@@ -58,8 +59,11 @@ impl Operator {
                     };
                     self.resume(Some(spec), &what).await?;
                     progress.step(&format!(
-                        "{member}: replacement approved; the Swarm has no leader until it is back"
+                        "{member}: replacement approved; the Swarm has no leader while it is away"
                     ));
+                }
+                if !state.operations.contains_key(member) {
+                    obstacle = self.obstacle_to_outage(spec, member).await;
                 }
                 last = Some(state);
             }
@@ -76,6 +80,7 @@ impl Operator {
                     .watch_boots(&inventory)
                     .await?
                     .or(driver.first_condition(&plan))
+                    .or(obstacle)
                     .unwrap_or_else(|| format!("the new machine of {member}"));
             }
             let help = format!(
@@ -86,6 +91,30 @@ impl Operator {
                 .wait_for(&waits_for, "the only manager was not replaced", &help)
                 .await?;
         }
+    }
+
+    /// Describes the change of another node or group that must end first, and what that waits for.
+    async fn obstacle_to_outage(&self, spec: &Spec, member: &Address) -> Option<String> {
+        let view = self.view(Some(spec)).await.ok()?;
+        let conditions_of = |address: &Address| {
+            let all = view.leader_conditions().iter();
+            Vec::from_iter(all.filter(|blocked| {
+                let mut own = blocked.address.iter();
+                own.any(|own| own == address || own.group() == address.as_str())
+            }))
+        };
+        let own = conditions_of(member);
+        let other = own.iter().find_map(|blocked| match &blocked.reason {
+            Condition::AnotherDisrupted { address } => Some(address),
+            _ => None,
+        })?;
+        let why = conditions_of(other)
+            .first()
+            .map(|blocked| format!(": {}", blocked.reason.message_in(self.wording())));
+        Some(format!(
+            "the change of {other}, which comes first{}",
+            why.unwrap_or_default()
+        ))
     }
 
     /// True if the member's machine is outdated, or must still be terminated.
