@@ -97,10 +97,7 @@ impl Account {
                 .expect("kitc starts"),
         );
         let until = Instant::now() + TIMEOUT;
-        while !self
-            .plan()
-            .contains("its node has not joined the Swarm yet")
-        {
+        while !self.plan().contains("its node is not ready yet") {
             assert!(
                 Instant::now() < until,
                 "the first machine does not run: {}",

@@ -139,7 +139,7 @@ pub enum Condition {
         why: String,
         keeps_disk: bool,
     },
-    #[display("machine is running; its node has not joined the Swarm yet")]
+    #[display("machine is running; its node is not ready yet")]
     Joining { machine: MachineId },
     #[display("node is down; Kit reboots the machine in {}", short_duration(*grace_left))]
     NodeDown {

@@ -124,9 +124,7 @@ impl Condition {
                 keeps_disk: false,
                 ..
             } => format!("the host does not use its Swarm state: {why}"),
-            Self::Joining { .. } => {
-                "the host is being set up; its node has not joined the Swarm yet".into()
-            }
+            Self::Joining { .. } => "the host is being set up; its node is not ready yet".into(),
             Self::NodeDown { grace_left } => format!(
                 "node is down; Kit reboots the host in {}",
                 short_duration(*grace_left)

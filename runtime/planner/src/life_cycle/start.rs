@@ -34,7 +34,7 @@ pub(super) fn start_left<'s>(
     }
 }
 
-/// Returns the condition of a running machine whose node has not joined yet.
+/// Returns the condition of a running machine whose node is not ready yet.
 pub(super) fn start_condition<'s>(
     facts: &'s Facts<'s>,
     member: &MemberContext<'s>,
