@@ -20,13 +20,30 @@ use crate::{ClusterView, Operator, Result};
 const REFUSAL_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Refusals of one machine.
-pub(super) struct Refusals {
+pub(crate) struct Refusals {
     first_seen: Instant,
     /// Time until the leader's next attempt, as last seen. It grows only with another refusal.
     left: Duration,
 }
 
 impl Operator {
+    /// Fails if a change that the leader has begun cannot end without a person.
+    pub(crate) fn check_change_can_end(
+        &self,
+        view: &ClusterView,
+        spec: &Spec,
+        refusals: &mut BTreeMap<Address, Refusals>,
+    ) -> Result<()> {
+        if let Some(error) = stopped_for_services(view) {
+            return Err(error);
+        }
+        if view.require_inventory().is_ok() {
+            self.check_refusals(view, refusals)?;
+        }
+        view.state()
+            .map_or(Ok(()), |state| self.check_action_required(state, spec))
+    }
+
     /// Fails if the provider keeps refusing the leader a machine, and only a person can change
     /// that, as with a quota. One from before this command does not count: the operator may have
     /// raised the quota since.

@@ -1,6 +1,7 @@
 //! Replacement of the only manager. A controller does not terminate its own machine, so the
 //! operator's process does it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kit_model::{Address, Approval, ClusterState, Condition, Kitc, Spec, Versioned};
@@ -8,7 +9,7 @@ use kit_planner::Resume;
 use kit_system::{OperatorError, codes};
 
 use crate::driver::Driver;
-use crate::{Operator, Progress, Result};
+use crate::{ClusterView, Operator, Progress, Result};
 
 impl Operator {
     /// Replaces the machine of the only manager, if it is outdated: approves the outage, terminates
@@ -17,8 +18,8 @@ impl Operator {
     /// same.
     ///
     /// # Errors
-    /// If the group has other managers, the provider refuses permanently, or it takes longer than
-    /// `time_limit`.
+    /// If the group has other managers, the provider refuses permanently, the cluster is paused, a
+    /// change that comes first needs a person, or it takes longer than `time_limit`.
     pub async fn carry_out_outage(
         &self,
         spec: &Spec,
@@ -34,7 +35,7 @@ impl Operator {
         };
         let uid = self.existing_uid().await?;
         let mut driver = Driver::new(self, &uid, spec, time_limit, progress);
-        let mut last = None;
+        let (mut last, mut refusals) = (None, BTreeMap::new());
         let mut waits_for = "an answer from the manager".to_owned();
 
         loop {
@@ -62,8 +63,16 @@ impl Operator {
                         "{member}: replacement approved; the Swarm has no leader while it is away"
                     ));
                 }
-                if !state.operations.contains_key(member) {
-                    obstacle = self.obstacle_to_outage(spec, member).await;
+                let is_paused = state.paused.is_some();
+                if (is_paused || !pending_termination)
+                    && let Ok(view) = self.view(Some(spec)).await
+                {
+                    let other = change_before(&view, member);
+                    // Failures of other members do not hold the outage back.
+                    if is_paused || other.is_some() {
+                        self.check_change_can_end(&view, spec, &mut refusals)?;
+                    }
+                    obstacle = Some(self.describe_obstacle(&view, member, other));
                 }
                 last = Some(state);
             }
@@ -93,28 +102,24 @@ impl Operator {
         }
     }
 
-    /// Describes the change of another node or group that must end first, and what that waits for.
-    async fn obstacle_to_outage(&self, spec: &Spec, member: &Address) -> Option<String> {
-        let view = self.view(Some(spec)).await.ok()?;
-        let conditions_of = |address: &Address| {
-            let all = view.leader_conditions().iter();
-            Vec::from_iter(all.filter(|blocked| {
-                let mut own = blocked.address.iter();
-                own.any(|own| own == address || own.group() == address.as_str())
-            }))
+    /// Describes why the leader has not decided the termination of `member` yet. The change of
+    /// `other` must end first.
+    fn describe_obstacle(
+        &self,
+        view: &ClusterView,
+        member: &Address,
+        other: Option<&Address>,
+    ) -> String {
+        let what = match other {
+            Some(other) => format!("the change of {other}, which comes first"),
+            None => format!("the leader to prepare the outage of {member}"),
         };
-        let own = conditions_of(member);
-        let other = own.iter().find_map(|blocked| match &blocked.reason {
-            Condition::AnotherDisrupted { address } => Some(address),
-            _ => None,
-        })?;
-        let why = conditions_of(other)
-            .first()
-            .map(|blocked| format!(": {}", blocked.reason.message_in(self.wording())));
-        Some(format!(
-            "the change of {other}, which comes first{}",
-            why.unwrap_or_default()
-        ))
+        // The leader may not have seen the approval yet.
+        let mut reasons = conditions_of(view, other.unwrap_or(member));
+        match reasons.find(|reason| **reason != Condition::NeedsOutage) {
+            Some(reason) => format!("{what}: {}", reason.message_in(self.wording())),
+            None => what,
+        }
     }
 
     /// True if the member's machine is outdated, or must still be terminated.
@@ -135,4 +140,23 @@ impl Operator {
                     || cluster_state.is_pending_termination(&machine.id, &machine.ownership)
             })
     }
+}
+
+/// Returns the leader's conditions of a member, or of the members of a group.
+fn conditions_of<'v>(
+    view: &'v ClusterView,
+    address: &Address,
+) -> impl Iterator<Item = &'v Condition> {
+    let is_about = move |own: &Address| own == address || own.group() == address.as_str();
+    let all = view.leader_conditions().iter();
+    all.filter(move |blocked| blocked.address.as_ref().is_some_and(is_about))
+        .map(|blocked| &blocked.reason)
+}
+
+/// Returns the node or group whose change must end before that of `member`.
+fn change_before<'v>(view: &'v ClusterView, member: &Address) -> Option<&'v Address> {
+    conditions_of(view, member).find_map(|reason| match reason {
+        Condition::AnotherDisrupted { address } => Some(address),
+        _ => None,
+    })
 }
