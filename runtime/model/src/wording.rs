@@ -85,6 +85,9 @@ impl Condition {
             Self::HostRefuses { .. } => {
                 "If it was installed again, check that your own `ssh` reaches it, and apply the file"
             }
+            Self::BootFailed { .. } => {
+                "An update stops at the group's `start_timeout`. If the file is the cause, correct it and apply it"
+            }
             Self::PromotedByHand { .. } => "Demote it on a manager",
             // After a drain or a reboot, a rollback would undo a revision that is not the cause.
             Self::ServiceHarmed(_) => &format!(

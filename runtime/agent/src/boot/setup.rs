@@ -174,12 +174,10 @@ fn failed(why: impl Display) -> BootError {
     ScriptKind::Setup.failed(why)
 }
 
-/// Returns what to do about a failed `setup` of `member`.
+/// Returns where the output of a failed `setup` of `member` is. It does not say what happens next:
+/// the cluster state keeps this text after the last attempt.
 fn help(member: &Address) -> String {
-    format!(
-        "`{}` shows its output; it runs again with the next attempt; if the script is wrong, correct it and apply the file again",
-        Kitc::Logs(member.as_str().into())
-    )
+    format!("`{}` shows its output", Kitc::Logs(member.as_str().into()))
 }
 
 /// Removes a file when it goes out of scope.

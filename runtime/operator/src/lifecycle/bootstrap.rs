@@ -281,7 +281,10 @@ impl Operator {
             .await
             .ok()?
         {
-            Some(why) => Some(format!("{address}: {}", Condition::BootFailed { why })),
+            Some(why) => Some(format!(
+                "{address}: {}; if the file is the cause, correct it and apply it",
+                Condition::BootFailed { why }
+            )),
             None => self.view(Some(spec)).await.ok()?.leader_listing_error(),
         }
     }
