@@ -28,7 +28,7 @@ use self::cost::CostForecast;
 use self::review::Review;
 use self::values::{ChangedValue, changed_values};
 use crate::state::commit::refused;
-use crate::status::conditions::{grouped, use_current_addresses};
+use crate::status::conditions::{MAX_NAMES, about_address, grouped, use_current_addresses};
 use crate::status::engines::defect_warnings;
 use crate::{ClusterView, ConditionGroup, ConditionReport, Operator, Result, Route};
 
@@ -259,6 +259,16 @@ fn new_key_warnings(committed: &Spec, new: &Spec) -> Vec<String> {
         .collect()
 }
 
+/// Returns warnings for the first few machines whose boot fails now. Their changes are under way,
+/// so the plan does not list them.
+fn failed_boots(view: &ClusterView) -> impl Iterator<Item = String> {
+    let conditions = view.leader_conditions().iter();
+    conditions
+        .filter(|it| matches!(it.reason, Condition::BootFailed { .. }))
+        .take(MAX_NAMES)
+        .map(|it| about_address(it.address.as_ref(), &it.reason))
+}
+
 impl Operator {
     /// Plans the commit of `new`. Changes nothing.
     ///
@@ -322,6 +332,7 @@ impl Operator {
         plan.warnings.extend(chain!(
             new_key_warnings(committed, &new.spec),
             view.warnings(&after),
+            failed_boots(&view),
             repair,
             of_network,
             of_provider
