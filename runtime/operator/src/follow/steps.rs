@@ -30,6 +30,8 @@ pub(super) fn explain_waits(drifts: &mut [Drift], view: &ClusterView) {
     let conditions = view
         .leader_conditions()
         .iter()
+        // A stopped update ends the command, so this one is of the revision before.
+        .filter(|it| !matches!(it.reason, Condition::UpdateStopped { .. }))
         // The difference of each slot says more.
         .filter(|it| {
             !matches!(it.reason, Condition::CreatingNodes { .. })
