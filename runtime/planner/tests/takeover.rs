@@ -111,6 +111,55 @@ fn new_leader_ignores_an_earlier_observation() {
 }
 
 #[test]
+fn first_change_after_a_quiet_election_begins_at_once() {
+    let mut cluster = TestCluster::new();
+    cluster.apply("healthy managers.m1 managers.m2 managers.m3");
+    let spec = Arc::clone(&cluster.specs["A"]);
+    cluster.state.voters.members = spec.managers().iter().cloned().collect();
+    cluster.state.holder = Some(LeaseHolder {
+        member: "managers.m3".into(),
+        boot_id: "boot".into(),
+    });
+    let versioned = |version, cluster: &TestCluster| Versioned {
+        version: StateVersion(version),
+        value: cluster.state.clone(),
+    };
+    let mut controller = Reconciler::new(cluster.me.clone(), Policy::default());
+    controller.restore(versioned(1, &cluster), spec, Now::default());
+    let mut writes_at = |second: u64, version, cluster: &TestCluster| {
+        let now = Now {
+            boot: BootInstant::from_millis(second * 1_000),
+            wall: Timestamp::ZERO,
+        };
+        let effects = controller.handle(Event::Tick, now);
+        let id = effects.iter().find_map(|effect| match effect {
+            Effect::Observe { id, .. } => Some(*id),
+            _ => None,
+        });
+        let observation = Observation {
+            begun: now,
+            leadership: Leadership::Leader,
+            cluster_state: Ok(Some(versioned(version, cluster).map(Arc::new))),
+            inventory: Some(Ok(Arc::new(cluster.inventory.clone()))),
+            swarm: Some(Ok(Arc::new(cluster.swarm.clone()))),
+            boot_reports: Vec::new(),
+            cluster_claim: None,
+        };
+        let event = Event::Observed(id.expect("an observation"), Box::new(observation));
+        let effects = controller.handle(event, now);
+        effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::CommitState { .. }))
+    };
+    for second in (0..300).step_by(30) {
+        assert!(!writes_at(second, 1, &cluster), "the new leader is idle");
+    }
+
+    cluster.apply("approve replace managers.m2");
+    assert!(writes_at(300, 2, &cluster));
+}
+
+#[test]
 fn operator_leaves_a_formed_cluster_to_its_leader() {
     let mut cluster = TestCluster::new();
     let bootstrap = |cluster: &TestCluster| {

@@ -165,7 +165,12 @@ impl Reconciler {
         {
             return None;
         }
-        if self.has_other_holder(&state.value) && self.reconcile_state.is_some() {
+        // An idle leader writes nothing, so an operator's write still names the former one.
+        let is_still_idle = self
+            .last_state
+            .as_ref()
+            .is_some_and(|known| stays_idle(&known.state.value, &state.value));
+        if self.has_other_holder(&state.value) && self.reconcile_state.is_some() && !is_still_idle {
             // After changes by another controller, the timers and results of this one are outdated.
             self.reconcile_state = Some(ReconcileState::new(now));
         }
@@ -540,4 +545,14 @@ impl Reconciler {
             }
         }
     }
+}
+
+/// True if no controller has opened a lease between two versions, and neither has an operation.
+fn stays_idle(before: &ClusterState, after: &ClusterState) -> bool {
+    let is_idle = |state: &ClusterState| {
+        state.lease != LeaseState::Open && state.operations.is_empty() && state.batches.is_empty()
+    };
+    (before.epoch, &before.holder) == (after.epoch, &after.holder)
+        && is_idle(before)
+        && is_idle(after)
 }
