@@ -175,7 +175,7 @@ impl Reconciler {
             self.reconcile_state = Some(ReconcileState::new(now));
         }
         if let Some((known, memory)) = self.last_state.as_ref().zip(self.reconcile_state.as_mut())
-            && known.state.value.revision != state.value.revision
+            && has_commit_between(&known.state.value, &state.value)
         {
             // A member can get orders from a revision that no plan has seen.
             memory.timers.reset(Timer::Demotion);
@@ -545,6 +545,13 @@ impl Reconciler {
             }
         }
     }
+}
+
+/// True if an operator has committed a revision between two versions, even if a second commit has
+/// returned to the first revision.
+fn has_commit_between(before: &ClusterState, after: &ClusterState) -> bool {
+    before.revision != after.revision
+        || before.commits.get(&before.revision) != after.commits.get(&after.revision)
 }
 
 /// True if no controller has opened a lease between two versions, and neither has an operation.

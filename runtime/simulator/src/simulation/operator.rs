@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState,
+    Action, Address, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState, Commit,
     CommitResult, Condition, Consent, Inventory, Kitc, Leadership, MEMBER_LABEL, MachineState,
     MoveObstacle, Node, NodeId, NodeState, Now, Outcome, Plan, SnapshotId, Spec, Timestamp,
     Versioned,
@@ -338,6 +338,20 @@ impl Simulation {
         result.ok()
     }
 
+    /// Returns the cluster state that `kitc apply` would commit for `new`.
+    fn with_revision(
+        &mut self,
+        state: &ClusterState,
+        committed: &Spec,
+        new: &Spec,
+    ) -> Option<ClusterState> {
+        let next = self.unless_refused(commit_revision(state, &state.revision, committed, new))?;
+        Some(next.signed(Commit {
+            by: "operator".to_owned(),
+            at: self.at,
+        }))
+    }
+
     /// Returns the changed cluster state, and a description.
     fn changed_state(
         &mut self,
@@ -358,8 +372,7 @@ impl Simulation {
                 self.history
                     .specs
                     .insert(new.revision.clone(), Arc::clone(&new));
-                let next =
-                    self.unless_refused(commit_revision(state, &state.revision, &committed, &new))?;
+                let next = self.with_revision(state, &committed, &new)?;
                 let updated = self.cluster.wording().choose("image", "setup");
                 let what = match state.guard.stopped.is_some() && edition.image == 0 {
                     true => {
@@ -372,8 +385,7 @@ impl Simulation {
             Change::Rollback => {
                 let revision = self.unless_refused(rollback_target(state, None))?;
                 let new = self.history.specs.get(&revision).cloned()?;
-                let next =
-                    self.unless_refused(commit_revision(state, &state.revision, &committed, &new))?;
+                let next = self.with_revision(state, &committed, &new)?;
                 Some((next, "commits the previous revision".to_owned()))
             }
             Change::Pause if state.paused.is_none() => Some((
