@@ -67,7 +67,7 @@ pub enum Condition {
     TooOld { format: u64 },
     #[display("the cluster state is missing from the Swarm")]
     StoreLost,
-    #[display("the first manager has not initialized the Swarm yet")]
+    #[display("the first manager has not created the cluster yet")]
     NotFormed,
 
     #[serde(rename = "previous-permit")]

@@ -195,7 +195,7 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>> {
     let inventory = view.require_inventory()?;
     if view.via.is_ok() && view.state().is_none() {
         return Err(not_converged(
-            "the first manager has not initialized the Swarm yet",
+            "the first manager has not created the cluster yet",
         ));
     }
     let mut found = drift(spec, inventory, Some(view.require_swarm()?), view.state());

@@ -30,7 +30,7 @@ pub enum Health {
     /// The state of some nodes cannot be observed from this machine now.
     #[default]
     Unknown,
-    /// The first manager has not initialized the Swarm yet.
+    /// The first manager has not created the cluster yet.
     Creating,
     /// No cluster of this name exists.
     #[strum(serialize = "Not created")]

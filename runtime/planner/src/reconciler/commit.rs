@@ -174,7 +174,7 @@ impl Reconciler {
         let version = match result {
             CommitResult::Committed(version) => version,
             CommitResult::Stale => {
-                let text = "another controller changed the cluster state first; reading it again";
+                let text = "the cluster state has changed since it was read; reading it again";
                 out.push(report(Level::Info, "stale", None, text));
                 return;
             }
