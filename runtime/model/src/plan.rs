@@ -186,7 +186,7 @@ pub enum Condition {
     StaleVoter { nodes: Vec<NodeId> },
     #[display("one at a time: waiting for {address}")]
     AnotherDisrupted { address: Address },
-    #[display("waiting: unavailable nodes of the group: {unavailable}, allowed: {allowed}")]
+    #[display("the group has no node to spare (unavailable: {unavailable}, allowed: {allowed})")]
     Budget { unavailable: u32, allowed: u32 },
     #[display("draining: {tasks} {} left, {} at most", if *tasks == 1 { "task" } else { "tasks" }, short_duration(*left))]
     Draining {

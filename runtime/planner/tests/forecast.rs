@@ -349,7 +349,7 @@ fn forecast_names_the_refusal_of_the_gate() {
     );
     assert_eq!(
         waits("node workers.2 down"),
-        ["Waits: workers.1: waiting: unavailable nodes of the group: 1, allowed: 1"]
+        ["Waits: workers.1: the group has no node to spare (unavailable: 1, allowed: 1)"]
     );
     assert_eq!(
         waits("window workers closed updates"),
