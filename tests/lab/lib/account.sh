@@ -47,7 +47,3 @@ print(*[v["VolumeId"] for v in e.describe_volumes()["Volumes"]],
       *[r["RoleName"] for r in i.list_roles()["Roles"] if r["RoleName"].startswith("kit-")])')
   [ -z "$left" ] || fail "left behind: $left"
 }
-
-# status_is FILTER : true if the jq filter is true for the status.
-status_is() { { kit status --format json || true; } | jq -en "input | $1" >/dev/null; }
-status_field() { { kit status --format json || true; } | jq -cr "$1"; } # FILTER

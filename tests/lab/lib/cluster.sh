@@ -3,6 +3,7 @@
 # has functions to observe it. Removes everything that it created. $KITC: the program to test; default: the debug build.
 
 need_kitc
+apt_need jq=jq
 name=$(basename "$0")-$$ dir=$(mktemp -d) uid='' applying='' following=''
 managers=() nodes=0
 # Sets the size of the cluster.
@@ -38,7 +39,7 @@ end_cluster() { # removes all containers, networks and volumes of the cluster
 }
 
 diagnose() {
-  tail -n 20 "$dir/apply.log" 2>/dev/null | sed 's/^/      /'
+  { tail -n 20 "$dir/apply.log"; timeout 60 "${kitc:?}" status; } 2>&1 | sed 's/^/      /'
   for m in "${managers[@]}"; do
     echo "      $m:"
     { on "$m" tail -n 8 /var/log/cloud-init-output.log; on "$m" tail -n 8 /var/log/kit.log; } 2>/dev/null | sed 's/^/        /'
@@ -113,7 +114,7 @@ witness() { local m; for m in "${managers[@]}"; do [ "$m" = "${1:-}" ] || { list
 back() { local w; w=$(witness) && all_ready "$w" && same_pairing; }
 same_managers() { [ "$(ids "$(witness)" | grep managers-)" = "$1" ]; } # IDS : the managers' lines of an earlier `ids`
 recover() { "$kitc" recover cluster.kit --yes "$@" >recover.txt 2>&1; }
-up_to_date() { "$kitc" status cluster.kit --format json | grep -q '"converged": true'; }
+status_json() { kit status cluster.kit --format json; }
 note_pairing() { local m; for m in "${managers[@]}"; do pairing[$m]=$(about "$m"); done; }
 same_pairing() { local m; for m in "${managers[@]}"; do [ "$(about "$m")" = "${pairing[$m]}" ] || return 1; done; }
 # Starts to record the engine's log. Scripts that stop a machine must write its ID to "killed" first.

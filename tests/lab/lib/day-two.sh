@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Changes of a running cluster that work alike in all clouds. The drill sets $dir and $file, and defines `kit`, `apply [OPTION...]`,
-# `status_has TEXT` and `running`, which prints the IDs of the running machines.
+# Changes of a running cluster that work alike in all clouds. The drill sets $dir and $file, and defines `kit`, `apply [OPTION...]`
+# and `running`, which prints the IDs of the running machines.
 : "${dir:?}" "${file:?}"
 
 plan() { kit plan "$file" "$@" >"$dir/plan.log" 2>&1; }
@@ -26,7 +26,7 @@ correct_drift() { # SETTING...
     grep -qF -- "$setting" "$dir/plan.log" || fail "the plan hides $setting: $(cat "$dir/plan.log")"
   done
   apply_in_place "drift"
-  status_has Healthy || fail "the cluster is not healthy after the correction"
+  healthy || fail "the cluster is not healthy after the correction"
 }
 
 change_labels() { # COMMAND... : prints the labels of a machine

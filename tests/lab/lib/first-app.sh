@@ -28,7 +28,7 @@ import_images() { # HOST IMAGE...
 }
 holder() { for n in "${hosts[@]}"; do ! shell_on "$n" "ip -o address | grep -qF ' $net.10/'" 2>/dev/null </dev/null || echo "$n"; done; }
 has_certificate() { outside curl --noproxy '*' -f --cacert "$dir/root.pem" --resolve "shop.example.com:443:$net.$1" https://shop.example.com; }
-is_whole() { status_has Healthy: && [ "$(kit docker stack services shop --format '{{.Replicas}}' | cut -c-3 | sort | xargs)" = '1/1 2/2 3/3' ]; }
+is_whole() { healthy && [ "$(kit docker stack services shop --format '{{.Replicas}}' | cut -c-3 | sort | xargs)" = '1/1 2/2 3/3' ]; }
 settle() {
   within 600 is_whole || fail "the cluster or the stack is not healthy"
   for n in "${hosts[@]}"; do within 120 has_certificate "$n" || fail "host $n does not serve the app with a certificate"; done

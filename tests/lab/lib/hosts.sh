@@ -32,8 +32,8 @@ refuses() { # TEXT COMMAND... : the command must fail with this text
   tr -s ' \n' ' ' <"$dir/log" | grep -qF -- "$text" || fail "$* did not say: $text"
 }
 on() { local n=$1; shift; docker exec -i "$name-$n" "$@"; }
+kit() { kitc "$@"; }
 status_has() { { kitc status 2>&1 || true; } | grep -qE -- "$1"; }
-healthy() { status_has 'Healthy:'; }
 nodes() { on "$1" docker node ls --format '{{.Hostname}} {{.ID}} {{.Status}} {{.Availability}}'; }
 leader() { on "$1" docker node ls --format '{{.Hostname}} {{.ManagerStatus}}' | sed -n 's/^host\(.*\) Leader$/\1/p'; }
 
@@ -41,7 +41,7 @@ leader() { on "$1" docker node ls --format '{{.Hostname}} {{.ManagerStatus}}' | 
 prepare() {
   trap cleanup EXIT
   trap 'exit 1' INT TERM HUP
-  apt_need ssh=openssh-client busybox=busybox-static curl=curl strip=binutils
+  apt_need ssh=openssh-client busybox=busybox-static curl=curl jq=jq strip=binutils
   KIT_LAB_IMAGE=$LAB_IMAGE "$LAB_HOME/machines/image" build
   use_engine
   machine_flags

@@ -4,6 +4,9 @@ LAB_HOME=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 LAB_DIR=${KIT_LAB_DIR:-/var/tmp/kit-lab}
 LAB_IMAGE=${KIT_LAB_IMAGE:-kit-lab/node}
 
+# shellcheck source=lib/status.sh
+. "$LAB_HOME/lib/status.sh"
+
 # `SCRIPT --help` prints the comment at the start of the script.
 case ${1:-} in -h | --help) sed -n '2,/^[^#]/s/^# \{0,1\}//p' "$0"; exit 0 ;; esac
 
