@@ -3,6 +3,7 @@
 use kit_model::OverlayNetwork;
 use serde_json::{Value, json};
 
+use crate::SwarmMembership;
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
 
 /// MTU of an overlay network without [`MTU_OPTION`].
@@ -13,6 +14,9 @@ pub const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 
 /// Name of the network of published ports in a new Swarm.
 const INGRESS: &str = "ingress";
+
+/// Temporary label of a node that waits for a new `ingress`.
+const INGRESS_LABEL: &str = "kit.ingress";
 
 impl Engine {
     /// Returns the overlay networks of the Swarm.
@@ -34,10 +38,11 @@ impl Engine {
     pub async fn resize_ingress(&self, mtu: u32) -> Result<bool, EngineError> {
         let networks = self.overlay_networks().await?;
         match networks.iter().find(|network| network.is_ingress) {
-            Some(ingress) if ingress.mtu <= mtu => return Ok(true),
+            Some(ingress) if ingress.mtu <= mtu => Ok(true),
             Some(ingress) => {
                 let remove = async |it: bollard::Docker| it.remove_network(&ingress.name).await;
                 self.send_request(CALL_TIMEOUT, remove).await?;
+                Ok(false)
             }
             None => {
                 let network = json!({
@@ -47,9 +52,32 @@ impl Engine {
                     "Options": { MTU_OPTION: mtu.to_string() },
                 });
                 self.send_json("/networks/create", Some(&network)).await?;
+                Ok(true)
             }
         }
-        Ok(false)
+    }
+
+    /// Adds or removes a label of this manager's node, only to change the node. Docker attaches a
+    /// node to a new `ingress` at its next change. That can fail, and is repeated at the change after
+    /// it. Returns false if the machine is no active node.
+    ///
+    /// # Errors
+    /// If Docker does not answer, or the node has changed at the same time.
+    pub async fn label_for_ingress(&self, is_labelled: bool) -> Result<bool, EngineError> {
+        let SwarmMembership::Active { node, .. } = self.part(CALL_TIMEOUT).await? else {
+            return Ok(false);
+        };
+        let Some(mut node) = self.inspect("nodes", node.as_str()).await? else {
+            return Ok(false);
+        };
+        let labels = &mut node["Spec"]["Labels"];
+        if is_labelled {
+            labels[INGRESS_LABEL] = json!("pending");
+        } else if let Some(labels) = labels.as_object_mut() {
+            labels.remove(INGRESS_LABEL);
+        }
+        self.update("nodes", &node).await?;
+        Ok(true)
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use kit_swarm::DEFAULT_MTU;
+use kit_swarm::{DEFAULT_MTU, EngineError};
 use kit_system::mounts::is_mounted;
 use kit_system::{atomic_file, own_address};
 use tokio::time::{Instant, sleep};
@@ -52,15 +52,22 @@ impl Machine<'_> {
         };
         let what = format!("cannot give the network ingress the MTU {mtu}");
         let begun = Instant::now();
-        let mut has_sandbox = false;
-        loop {
+        let is_done = |step: Result<bool, EngineError>| match step {
+            Ok(true) => Ok(true),
+            _ if begun.elapsed() < RESIZE_TIMEOUT => Ok(false),
+            Ok(false) => Err(BootError::new(ErrorKind::NotInSwarm, what.clone())),
+            Err(error) => Err(error).context(ErrorKind::NotInSwarm, what.clone()),
+        };
+        let mut has_sandbox = await_sandbox(true).await;
+        while !is_done(self.engine.resize_ingress(mtu).await)? {
             has_sandbox = await_sandbox(!has_sandbox).await;
-            match self.engine.resize_ingress(mtu).await {
-                Ok(true) => break,
-                _ if begun.elapsed() < RESIZE_TIMEOUT => {}
-                Ok(false) => return Err(BootError::new(ErrorKind::NotInSwarm, what)),
-                Err(error) => return Err(error).context(ErrorKind::NotInSwarm, what),
+        }
+        // Without two changes of the node, it may serve no published port.
+        for is_labelled in [true, false] {
+            while !is_done(self.engine.label_for_ingress(is_labelled).await)? {
+                sleep(POLL_INTERVAL).await;
             }
+            await_sandbox(true).await;
         }
         atomic_file::remove(&path).with_kind(ErrorKind::NotInSwarm)?;
         let what = format!("the network ingress has the MTU {mtu}");
