@@ -37,6 +37,11 @@ END
 # all_tasks_run COMMAND... : the command runs its arguments on a manager.
 all_tasks_run() { "$@" docker service ls --format '{{.Replicas}}' | grep -vx 0/0 | awk -F/ '$1 != $2 { short = 1 } END { exit short || !NR }'; }
 
+# True if no service lacks a task, and no node is drained or out of service: an update is between two nodes.
+is_between_nodes() {
+  status_is '.services.lacking == [] and all(.members[]; .state != "replacing" and .state != "not-ready" and .nodes[0].availability != "drain")'
+}
+
 # Starts the client. Sets `client` to the IDs of its processes.
 start_client() {
   apt_need python3=python3
