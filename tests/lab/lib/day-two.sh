@@ -19,10 +19,10 @@ apply_in_place() { # WHAT [OPTION...]
 # Fails unless the status and the plan name each setting that a person has changed, and `apply` corrects them.
 correct_drift() { # SETTING...
   local setting
-  ! kit status >"$dir/drift.log" 2>&1 || fail "the status exits with 0"
+  ! status_json >"$dir/drift.log" 2>&1 || fail "the status exits with 0"
   plan || fail "no plan: $(cat "$dir/plan.log")"
   for setting; do
-    grep -F -- "$setting" "$dir/drift.log" || fail "the status hides $setting: $(cat "$dir/drift.log")"
+    requires_action "$setting" || fail "the status hides $setting: $(cat "$dir/drift.log")"
     grep -qF -- "$setting" "$dir/plan.log" || fail "the plan hides $setting: $(cat "$dir/plan.log")"
   done
   apply_in_place "drift"

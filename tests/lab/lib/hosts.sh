@@ -33,7 +33,6 @@ refuses() { # TEXT COMMAND... : the command must fail with this text
 }
 on() { local n=$1; shift; docker exec -i "$name-$n" "$@"; }
 kit() { kitc "$@"; }
-status_has() { { kitc status 2>&1 || true; } | grep -qE -- "$1"; }
 nodes() { on "$1" docker node ls --format '{{.Hostname}} {{.ID}} {{.Status}} {{.Availability}}'; }
 leader() { on "$1" docker node ls --format '{{.Hostname}} {{.ManagerStatus}}' | sed -n 's/^host\(.*\) Leader$/\1/p'; }
 

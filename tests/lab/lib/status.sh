@@ -15,6 +15,8 @@ up_to_date() { status_is .converged; }
 # A healthy cluster may have a service that lacks some of its tasks.
 is_complete() { status_is '.health == "healthy" and (.services.lacking // []) == []'; }
 member_is() { status_is "any(.members[]; .address == \"$1\" and .state == \"$2\")"; } # ADDRESS STATE
+has_failed_member() { status_is 'any(.members[]; .state == "not-ready")'; }
+floating_ip_holder() { status_field ".floating_ips[] | select(.ip == \"$1\") | .holders | select(length == 1)[0]"; } # IP
 
 CONDITIONS='(.conditions[], .members[].conditions[])'
 # has_condition PATTERN [FILTER] : true if the regular expression matches a condition, as "ADDRESS: MESSAGE [CODE]", and the filter accepts it.
@@ -24,3 +26,4 @@ has_condition() {
 requires_action() { has_condition "$1" .action_required; } # PATTERN
 suggests() { status_is "any($CONDITIONS; .command // \"\" | startswith(\$command))" --arg command "$1"; }
 has_warning() { status_is 'any(.warnings[]?; test($pattern))' --arg pattern "$1"; }
+reports() { has_condition "$1" || has_warning "$1"; } # PATTERN
