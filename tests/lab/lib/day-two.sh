@@ -47,8 +47,7 @@ change_keys() { # COMMAND... : succeeds if the member in its last argument accep
   passed "  it works"
   sed -i /authorized_keys/d "$file"
   apply_in_place "its removal"
-  is_refused_by() { ! "$@"; }
-  for member in managers.m2 workers.1; do within 120 is_refused_by "$@" $member || fail "$member still accepts the key"; done
+  for member in managers.m2 workers.1; do within 120 not "$@" $member || fail "$member still accepts the key"; done
   passed "  it has stopped working"
 }
 
@@ -58,6 +57,6 @@ colleague_ssh=(ssh -F none -i "$dir/colleague-key" -o IdentitiesOnly=yes -o Batc
 # Leaves a firewall that allows only another address, as after the operator has moved.
 change_admins() { # COMMAND... : gives the firewall's rule for port 22 the source 198.51.100.0/24
   "$@"
-  ! plan || fail "the operator reaches a manager through a closed firewall"
+  within 30 not plan || fail "the operator reaches a manager through a closed firewall"
   apply_in_place "a new address of the operator" --set admins=203.0.113.7/32
 }

@@ -78,6 +78,18 @@ within() {
   done
 }
 
+# throughout SECONDS COMMAND... : the opposite of `within`, for what must not happen: fails as soon as the command does.
+throughout() {
+  local end=$((SECONDS + $1))
+  shift
+  while "$@" >/dev/null 2>&1; do
+    [ $SECONDS -lt $end ] || return 0
+    sleep "${LAB_POLL_S:-0.5}"
+  done
+  return 1
+}
+not() { ! "$@"; }
+
 now_ms() { date +%s%3N; }
 secs() { awk -v a="$1" -v b="$2" 'BEGIN { printf "%.1f", (b - a) / 1000 }'; }
 
