@@ -44,6 +44,12 @@ need_kitc() { # [OPTION OF CARGO...] : for the message if it is missing
   [ -x "$kitc" ] || die "no kitc at $kitc: cargo build${*:+ $*}"
 }
 
+# Ends a drill that has no such step, before it creates any machine.
+need_functions() { # NAME...
+  local name
+  for name; do declare -F -- "$name" >/dev/null || die "unknown step ${name#scenario_}; see $0 --help"; done
+}
+
 # alive PIDFILE NAME : true if the process of the PID file runs and has this name.
 alive() {
   local pid

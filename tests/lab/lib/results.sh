@@ -25,8 +25,8 @@ expected_seconds() { # NAME
   local minutes
   case $1 in
     release) minutes=120 ;;
-    failpoints | data-backups | hetzner-story | quiet-hour) minutes=75 ;;
-    data-moves | ec2-examples | effects | engines | first-app | hosts | machines | mesh-*) minutes=40 ;;
+    failpoints | quiet-hour) minutes=75 ;;
+    data-kills | engines | first-app | hetzner-idle | machines | mesh-*) minutes=40 ;;
     runner | cfn-lint | other-tools | restic-download) minutes=1 ;;
     *) minutes=15 ;;
   esac
