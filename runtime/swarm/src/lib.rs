@@ -44,7 +44,7 @@ mod workload;
 
 pub use backup::{Backup, BackupError, BackupOrigin};
 pub use data_services::ServiceDefinition;
-pub use discovery::Discovery;
+pub use discovery::{Discovery, ServiceTables};
 pub use endpoints::Endpoints;
 pub use engine::{
     DEFAULT_SOCKET, Engine, EngineError, SocketError, docker_client, engine_socket,

@@ -11,7 +11,9 @@ use itertools::Itertools as _;
 use kit_model::{
     BootDocument, DiskFacts, MachineFacts, MeshFacts, NetworkFacts, NodeContents, ProbeTargets,
 };
-use kit_swarm::{Endpoints, Engine, SwarmMembership, data_path_on_disk, output_within};
+use kit_swarm::{
+    Endpoints, Engine, ServiceTables, SwarmMembership, data_path_on_disk, output_within,
+};
 use kit_system::{mounts, own_address};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -24,7 +26,7 @@ use crate::boot::maintenance::requires_reboot;
 use crate::boot::new_cluster::DOCKER_STATE;
 use crate::boot::{BootPaths, Steps};
 use crate::effects::{Effects, Offers, REACHED_PORTS};
-use crate::probe::Prober;
+use crate::probe::{Prober, listeners};
 use crate::traffic::mesh;
 
 /// Interval and timeout of `needs-restarting`, which loads the database of packages.
@@ -47,6 +49,7 @@ pub(super) struct Collector<'a> {
     offers: Offers<'a>,
     /// ID of the network of the routing mesh, until Docker fails to describe it.
     ingress: Option<String>,
+    service_tables: ServiceTables,
     /// Those of the last report. They bridge one error of Docker, which must not end a failure.
     endpoints: Endpoints,
     /// Directories with Docker's data.
@@ -84,6 +87,7 @@ impl<'a> Collector<'a> {
             effects,
             offers: Offers::new(effects, paths.file(REACHED_PORTS)),
             ingress: None,
+            service_tables: ServiceTables::default(),
             endpoints: Endpoints::default(),
             directories: vec![paths.state.clone()],
             packages_checked: None,
@@ -244,7 +248,9 @@ impl<'a> Collector<'a> {
             known => known,
         };
         let mut endpoints = std::mem::take(&mut self.endpoints);
-        if let Ok(discovery) = self.engine.discovery(ingress.as_deref()).await {
+        let (ports, tables) = (listeners().into_keys().collect(), &mut self.service_tables);
+        let discovery = self.engine.discovery(ingress.as_deref(), &ports, tables);
+        if let Ok(discovery) = discovery.await {
             (self.ingress, endpoints) = (ingress, discovery.endpoints);
             self.endpoints.clone_from(&endpoints);
             self.prober.uses_esp = discovery.is_encrypted;
