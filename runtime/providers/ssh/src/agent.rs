@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kit_agent::{BootPaths, HOST_RECORD, Installation};
-use kit_model::{CallError, ClusterUid, ErrorClass, HostWork, Kitc, MachineId, VolumeId};
+use kit_model::{CallError, ClusterUid, ErrorClass, Kitc, MachineId, VolumeId};
 use kit_planner::VolumeRecord;
 use kit_swarm::{Engine, ManagerEngine, run_command};
 use kit_system::clock::{Clock as _, SystemClock};
@@ -299,10 +299,14 @@ impl Agent<'_> {
         }
     }
 
-    /// Keeps the `setup` script from starting while the lock is held. Fails if it is running.
+    /// Keeps the `setup` script from starting while the lock is held. Fails if a script runs,
+    /// or Kit changes Docker: both hold the same lock.
     fn lock_setup(&self) -> Result<FileLock, AgentError> {
         let lock = self.host.lock_setup().map_err(AgentError::SetupLock)?;
-        lock.ok_or(AgentError::Busy(HostWork::Setup))
+        lock.ok_or_else(|| {
+            let work = self.host.work();
+            work.map_or(AgentError::EngineChanges, AgentError::Busy)
+        })
     }
 
     async fn enroll(
@@ -527,7 +531,7 @@ fn not_enrolled() -> AgentError {
 
 #[cfg(test)]
 mod tests {
-    use kit_model::{Generation, Timestamp, Token};
+    use kit_model::{Generation, HostWork, Timestamp, Token};
 
     use super::*;
     use crate::host_list::tests::ip;
@@ -652,6 +656,9 @@ mod tests {
         let _running = agent.host.lock_setup().unwrap().unwrap();
         let work = agent.report().await.unwrap().unwrap().work;
         assert_ne!(work, Some(HostWork::Setup), "the host has no script");
+        let refusal = agent.change(&"u".into(), Change::StopController).await;
+        let refusal = refusal.unwrap_err().to_string();
+        assert!(!refusal.contains("setup"), "{refusal}");
         fs::write(agent.host.file("setup.json"), "").unwrap();
 
         assert_eq!(

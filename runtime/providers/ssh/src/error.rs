@@ -46,6 +46,8 @@ pub(crate) enum AgentError {
     SetupLock(#[source] io::Error),
     #[error("{0}")]
     Busy(HostWork),
+    #[error("Kit is installing or stopping Docker on the host, and waits until that ends")]
+    EngineChanges,
     #[error("it has no `power`")]
     NoPower,
     #[error(transparent)]
