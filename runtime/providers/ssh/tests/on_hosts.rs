@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use kit_conformance::CloudWorld;
@@ -33,6 +33,16 @@ async fn claim(provider: &dyn Provider, spec: &Spec) -> Option<ClusterUid> {
     Some(claim.expect("hosts that answer")?.uid)
 }
 
+/// A host refuses while the boot that the previous test has begun installs Docker.
+async fn release(provider: &dyn Provider, spec: &Spec, uid: &ClusterUid) {
+    let deadline = Instant::now() + Duration::from_mins(5);
+    while let Err(error) = provider.release_cluster(&spec.cluster, uid).await {
+        let is_temporary = !error.is_permanent && Instant::now() < deadline;
+        assert!(is_temporary, "the hosts are not released: {error}");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
 impl World {
     /// Removes the cluster of the previous test from the hosts, and enrolls them in a new one.
     async fn new() -> Self {
@@ -43,8 +53,7 @@ impl World {
         let spec = Spec::from_graph(&graph).expect("a cluster");
         let previous = open(&spec);
         if let Some(uid) = claim(&*previous, &spec).await {
-            let release = previous.release_cluster(&spec.cluster, &uid);
-            release.await.expect("released hosts");
+            release(&*previous, &spec, &uid).await;
         }
         let provider = open(&spec);
         let hosts = provider.hosts().expect("hosts");
