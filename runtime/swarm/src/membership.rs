@@ -133,7 +133,7 @@ impl Engine {
     }
 
     /// Starts the Swarm again from the Raft state on this machine, as its only manager. Services,
-    /// secrets and configs stay. An expired certificate is replaced.
+    /// secrets and configs stay. An expired certificate is replaced, perhaps only after the answer.
     ///
     /// # Errors
     /// If Docker does not answer in time, or returns an error.

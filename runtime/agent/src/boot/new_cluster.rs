@@ -10,7 +10,7 @@ use kit_system::atomic_file::if_exists;
 use kit_system::clock::{Clock as _, SystemClock};
 
 use super::restore::RESTORING;
-use super::{BootPaths, Machine, own_address};
+use super::{BootPaths, Machine, RETURN_TIMEOUT, own_address, retry_for};
 use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// File in Docker's directory that records that its node was in a Swarm. While the node's
@@ -40,6 +40,23 @@ pub async fn manager_state(paths: &BootPaths) -> Result<Option<ManagerState>, Bo
 /// True if Docker's data directory has a Raft log with committed entries.
 pub(super) fn has_raft_log(state: &Path) -> Result<bool, BootError> {
     Ok(committed_on_disk(state).with_kind(ErrorKind::File)? > Some(0))
+}
+
+/// Waits until the certificate in Docker's data directory has not expired.
+///
+/// Docker 26 answers `--force-new-cluster` before it has renewed an expired certificate, if its first
+/// attempt came before the election. The next boot would then stop Docker for that certificate.
+async fn await_valid_certificate(state: &Path) -> Result<(), BootError> {
+    retry_for(RETURN_TIMEOUT, || async {
+        let now_s = SystemClock.now().wall.since_epoch().as_secs();
+        let node = node_on_disk(state).with_kind(ErrorKind::File)?;
+        if node.is_some_and(|node| node.expires_s > now_s) {
+            return Ok(());
+        }
+        let why = "Docker has started the Swarm again, but does not renew its expired certificate";
+        Err(BootError::new(ErrorKind::NotInSwarm, why))
+    })
+    .await
 }
 
 impl Machine<'_> {
@@ -86,10 +103,45 @@ impl Machine<'_> {
             .force_new_cluster(kit_swarm::NodeAddresses { ip, data_path_ip })
             .await
             .context(ErrorKind::NotInSwarm, "Docker cannot start the Swarm again")?;
+        await_valid_certificate(&self.paths.state).await?;
         self.steps.did(
             "boot-swarm",
             format!("started the Swarm again at {ip}, from the Raft state on the volume"),
         );
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, DnType, KeyPair};
+
+    use super::*;
+
+    fn write_certificate(state: &Path, last_year: i32) {
+        let mut parameters = CertificateParams::default();
+        let name = &mut parameters.distinguished_name;
+        name.push(DnType::OrganizationalUnitName, "swarm-manager");
+        name.push(DnType::CommonName, "n1");
+        parameters.not_after = rcgen::date_time_ymd(last_year, 1, 1);
+        let certificate = parameters.self_signed(&KeyPair::generate().unwrap());
+        let directory = state.join("swarm/certificates");
+        fs::create_dir_all(&directory).unwrap();
+        fs::write(directory.join("swarm-node.crt"), certificate.unwrap().pem()).unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn new_cluster_is_complete_only_with_a_renewed_certificate() {
+        let state = tempfile::tempdir().unwrap();
+        write_certificate(state.path(), 2020);
+        let error = await_valid_certificate(state.path()).await.unwrap_err();
+        assert!(error.message.contains("does not renew"), "{error}");
+
+        let renewal = async {
+            tokio::time::sleep(RETURN_TIMEOUT / 2).await;
+            write_certificate(state.path(), 2200);
+        };
+        let (result, ()) = tokio::join!(await_valid_certificate(state.path()), renewal);
+        result.unwrap();
     }
 }
