@@ -53,7 +53,7 @@ worker() { docker ps -q --no-trunc --filter "label=kit.uid=$uid" --filter label=
 on() { local m=$1; shift; docker exec "$(machine "$m")" "$@"; }
 every() { docker ps -q --filter "label=kit.uid=$uid" --filter label=kit.address; }
 # A manager without a leader answers after 20 s, so the request is cancelled and repeated.
-listed() { on "$1" timeout "${2:-1}" docker node ls --format '{{.ID}} {{.Hostname}} {{.Status}} {{.ManagerStatus}}'; }
+listed() { on "$1" timeout "${2:-3}" docker node ls --format '{{.ID}} {{.Hostname}} {{.Status}} {{.ManagerStatus}}'; }
 # IDs and names of Ready nodes. The node of a lost worker is listed until Kit removes it.
 ids() { listed "$1" 10 | awk '$3 == "Ready" { print $1, $2 }' | sort; }
 leader() { listed "$1" | awk '$4 == "Leader" { sub("managers-", "", $2); print $2 }'; }
