@@ -108,7 +108,7 @@ passed() { row "ok    $1" "$(secs "${begun:?}" "$(now_ms)")"; begun=$(now_ms); }
 # fail TEXT : ends a drill. A drill redefines `diagnose` to print the logs that explain a failure.
 fail() {
   echo "FAIL  $*"
-  diagnose
+  diagnose || true
   exit 1
 }
 diagnose() { :; }
