@@ -167,6 +167,7 @@ schedule() {
   by_hand=$(sed -n 's/^    \(export RESTIC_PASSWORD\)/\1/p' "$root/docs/data-backups.md")
   run sh -c "$by_hand; restic --no-cache --no-lock -r storage/backups/shop.managers.m3 snapshots"
   refuses 'wrong password' sh -c "$by_hand; restic --no-cache --no-lock -r storage/backups/shop.db.d1 snapshots"
+  within 90 answers || fail "a service does not return after its backup"
   lap "one field backs up four databases and the Swarm"
 }
 
