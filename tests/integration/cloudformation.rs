@@ -1,4 +1,4 @@
-//! `kitc aws export`. These tests need no endpoint; the drill `cloudformation` creates stacks.
+//! `kitc aws export` and `kitc aws iam`. These tests need no endpoint; the drill `cloudformation` creates stacks.
 
 use std::process::{Command, Output};
 
@@ -137,4 +137,18 @@ fn another_setup_changes_the_guard_and_keeps_the_template_in_ascii() {
     let [before, after] = [EXAMPLE, &file].map(|file| json_of(EXPORT, file)["Resources"].take());
     assert_ne!(before["KitUpdateGuard"], after["KitUpdateGuard"]);
     assert!(after.to_string().is_ascii());
+}
+
+#[test]
+fn operator_may_request_spot_instances_only_if_the_file_has_some() {
+    let with_spot = EXAMPLE.replace(
+        "machine = node\n  count",
+        "machine = node with { spot = true }\n  count",
+    );
+    for (file, is_allowed) in [(EXAMPLE, false), (&with_spot, true)] {
+        let policy = json_of(&["aws", "iam", "--of", "operator"], file).to_string();
+        for needed in ["spot-instances-request/*", "spot.amazonaws.com"] {
+            assert_eq!(policy.contains(needed), is_allowed, "{needed}");
+        }
+    }
 }

@@ -157,12 +157,7 @@ pub(crate) fn managers(spec: &Spec, region: &str, types: &BTreeSet<String>) -> V
     let used = ExternalResources::by(machines, volumes);
     let mut statements = managers_of(&spec.cluster, region, types, &used.read_actions);
     statements.extend(used.statements(region, &["ec2:RunInstances"]));
-    if used.spot {
-        statements.push(of_service_linked_role(
-            "CreateRoleOfSpot",
-            "spot.amazonaws.com",
-        ));
-    }
+    statements.extend(used.spot.then(of_spot_role));
     if used.snapshots {
         statements.extend(of_snapshots(&spec.cluster, region));
     }
@@ -408,6 +403,11 @@ fn of_service_linked_role(sid: &str, service: &str) -> Value {
         format!("arn:aws:iam::*:role/aws-service-role/{service}/*"),
         equals("iam:AWSServiceName", service),
     )
+}
+
+/// The first spot instance of an account creates this role.
+fn of_spot_role() -> Value {
+    of_service_linked_role("CreateRoleOfSpot", "spot.amazonaws.com")
 }
 
 fn elb(names: &[&str]) -> Value {
@@ -822,6 +822,12 @@ fn optional_statements(
     ];
     let mut optional = used.statements("*", &in_existing);
     optional.extend(reads_stacks(&graph.lookups));
+    if used.spot {
+        // The operator also creates the workers of a new cluster.
+        let requests = arns("*", &["spot-instances-request"]);
+        optional.push(allow("RequestSpotInstances", "ec2:RunInstances", requests));
+        optional.push(of_spot_role());
+    }
     if kinds.contains(LOAD_BALANCER) {
         optional.extend(of_load_balancer_operator(cluster));
     }
