@@ -59,6 +59,15 @@ pub(crate) struct InstanceLaunch<'a> {
     pub(crate) user_data: UserData<'a>,
 }
 
+/// False if the message of a denied call names another caller than the managers of `cluster`.
+fn may_deny_managers(message: &str, cluster: &str) -> bool {
+    // The caller is `arn:aws:sts::ACCOUNT:assumed-role/ROLE/INSTANCE`.
+    let role = crate::cluster_claim::name(cluster);
+    let caller = message.split_once("User: ");
+    let caller = caller.and_then(|(_, rest)| rest.split(' ').next());
+    caller.is_none_or(|arn| arn.split('/').nth(1) == Some(&role))
+}
+
 pub(crate) fn is_spot(machine: &Properties) -> bool {
     machine.get("spot") == Some(&Value::Bool(true))
 }
@@ -325,7 +334,7 @@ impl InstanceLaunch<'_> {
         };
         match code.as_str() {
             // The managers' role lists the instance types, and only an administrator can change it.
-            "UnauthorizedOperation" => {
+            "UnauthorizedOperation" if may_deny_managers(message, self.cluster) => {
                 *message = format!(
                     "{message}; if the managers' role does not allow {kind} yet, run `{}`",
                     Kitc::AwsUpdateRole
@@ -576,5 +585,21 @@ impl Connection {
             });
             checks == Some(&SummaryStatus::Impaired) || leaves
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn denial_of_another_caller_is_not_blamed_on_the_managers_role() {
+        let denial = |caller| format!("User: arn:aws:sts::1:{caller} is not authorized");
+        let blames_role = |message: &str| may_deny_managers(message, "shop");
+        assert!(blames_role(&denial("assumed-role/kit-shop/i-1")));
+        assert!(blames_role(
+            "You are not authorized to perform this operation."
+        ));
+        assert!(!blames_role(&denial("assumed-role/admin/ada")));
     }
 }
