@@ -1,5 +1,6 @@
 """The lab's own API at /_lab/VERB/ARGUMENT. `hypervisor ctl` is its client."""
 
+import datetime
 import json
 import os
 import time
@@ -7,7 +8,7 @@ import uuid
 
 from machines.system import after
 
-from .protocol import Response, timestamp
+from .protocol import Response, ec2_backend, timestamp
 from .settings import AMI
 
 
@@ -49,6 +50,10 @@ def run_verb(account, verb, argument, body):
         account.vcpu_quota = int(argument)
     elif verb == "lag":
         account.options.consistency = float(argument)
+    elif verb == "age":  # the argument is a region
+        with account.lock:
+            for volume in ec2_backend(argument).volumes.values():
+                volume.create_time -= datetime.timedelta(days=1)
     elif verb == "close":
         account.sold_out.add(argument)
     elif verb == "open":
