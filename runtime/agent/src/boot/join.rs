@@ -127,18 +127,23 @@ impl JoinAttempts {
         Err(NoAnswer::NotYet(self.last_reply.clone()))
     }
 
-    /// Reports a boot error to the leader. Returns true if a manager accepted the report.
-    pub(crate) async fn send_report(&self, found: &BootReport) -> bool {
+    /// Reports a boot error to the leader.
+    ///
+    /// # Errors
+    /// The reason why no manager has accepted the report.
+    pub(crate) async fn send_report(&self, found: &BootReport) -> Result<(), String> {
         // Managers may have changed since the machine was created. A removed one gets no secret,
         // and its answer is not used.
         let pin = SwarmPin {
             managers: Vec::new(),
             ..self.pin.clone()
         };
-        matches!(
-            self.report(found.clone(), &pin).await,
-            Some((Answer::Stored {}, _))
-        )
+        let request = self.request.clone().reporting(found.clone());
+        match self.ask_leader(&request, &pin).await {
+            Ok((Answer::Stored {}, _)) => Ok(()),
+            Ok(_) => Err("the leader has not stored it".to_owned()),
+            Err(NoAnswer::NotYet(why) | NoAnswer::Never(why)) => Err(why),
+        }
     }
 
     /// Sends the next reports to the managers that these orders name. They may have changed since
@@ -187,7 +192,7 @@ impl JoinAttempts {
             left.push(SocketAddr::new(own, PORT));
         }
         left.reverse();
-        let mut last_reply = String::new();
+        let (mut last_reply, mut refusal) = (String::new(), None);
         while let Some(manager) = left.pop() {
             let (ip, sent_at) = (manager.ip(), SystemClock.now().boot);
             match ask(manager, self.from, pin, request).await {
@@ -196,7 +201,9 @@ impl JoinAttempts {
                     prefer(&mut left, leader);
                 }
                 // A report also goes to the others, because a busy manager refuses it.
-                Ok(Answer::Refused { .. }) if request.found.is_some() => {}
+                Ok(Answer::Refused { code, message, .. }) if request.found.is_some() => {
+                    refusal = Some(format!("{ip}: {message} ({code})"));
+                }
                 Ok(Answer::Refused {
                     code,
                     message,
@@ -225,7 +232,7 @@ impl JoinAttempts {
                 }
             }
         }
-        Err(NoAnswer::NotYet(last_reply))
+        Err(NoAnswer::NotYet(refusal.unwrap_or(last_reply)))
     }
 }
 

@@ -617,22 +617,22 @@ impl Machine<'_> {
     /// prove its identity, and reports nothing.
     async fn send_report(&mut self, found: BootReport) {
         self.has_reported = true;
-        let is_reported = match self.join_attempts().await {
+        let reported = match self.join_attempts().await {
             Ok(Some(join_attempts)) => timeout(REPORT_TIMEOUT, join_attempts.send_report(&found))
                 .await
-                .unwrap_or(false),
-            Ok(None) | Err(_) => false,
+                .unwrap_or_else(|_| Err("no manager answers".to_owned())),
+            Ok(None) => Err("this machine has no join ticket".to_owned()),
+            Err(error) => Err(error.message),
         };
-        if is_reported {
-            self.steps.is(
+        match reported {
+            Ok(()) => self.steps.is(
                 "boot-told",
                 format!("reported this to the managers; `{}` shows it", Kitc::Status),
-            );
-        } else {
-            self.steps.warn(
+            ),
+            Err(why) => self.steps.warn(
                 "boot-told",
-                "cannot report this to a manager; only the log of this machine shows it",
-            );
+                format!("cannot report this to a manager, so only the log of this machine shows it: {why}"),
+            ),
         }
     }
 

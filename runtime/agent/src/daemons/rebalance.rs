@@ -46,7 +46,8 @@ pub async fn report_rebalance(
     loop {
         let is_accepted = managers
             .send_report(&BootReport::Rebalance(document.generation))
-            .await;
+            .await
+            .is_ok();
         sleep(if is_accepted {
             REPORT_EVERY
         } else {
