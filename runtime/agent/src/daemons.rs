@@ -3,6 +3,7 @@
 pub(crate) mod data_jobs;
 pub(crate) mod ensemble;
 pub(crate) mod facts;
+mod fencing;
 mod images;
 mod operator_keys;
 pub(crate) mod rebalance;

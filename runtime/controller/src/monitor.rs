@@ -243,6 +243,7 @@ impl Monitor {
             | NodeRequest::Relay(_)
             | NodeRequest::Backups
             | NodeRequest::NeededImages
+            | NodeRequest::Overlap { .. }
             | NodeRequest::RegistryLogins
             | NodeRequest::Stop { .. } => NodeAnswer::Refused,
         }

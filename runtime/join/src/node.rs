@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kit_model::{
-    BackupOrder, CaDigest, ImageKey, MachineFacts, NodeId, NotifierState, ProbeTargets,
+    BackupOrder, CaDigest, ImageKey, MachineFacts, NodeId, NotifierState, Overlap, ProbeTargets,
     RegistryLogins, StopStep, SwarmPin, Timestamp, TrafficOrder, TrafficReport, Transfer,
     TransferData, TransferReport,
 };
@@ -61,6 +61,8 @@ pub enum NodeRequest {
     NeededImages,
     /// Asks the leader for the logins of the images that it must pull.
     RegistryLogins,
+    /// Asks whether its new task with this ID may run next to an earlier one.
+    Overlap { task: String },
 }
 
 /// Answer of a manager to a [`NodeRequest`].
@@ -86,6 +88,7 @@ pub enum NodeAnswer {
     Relay(NodeId),
     NeededImages(BTreeSet<ImageKey>),
     RegistryLogins(RegistryLogins),
+    Overlap(Overlap),
     /// The step of a stop is committed.
     Done,
     /// The leader refuses a request about data. A later one may succeed if `is_temporary`.

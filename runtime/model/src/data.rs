@@ -70,6 +70,18 @@ pub enum LocalData {
     Path(String),
 }
 
+/// Whether a new task will run next to an earlier task of its replica, on the same data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Overlap {
+    /// The service asks for that, it has no data to protect, or the new task will not start.
+    Allowed,
+    /// The Swarm has not ordered the start yet. It usually waits for the earlier task.
+    Postponed,
+    /// The Swarm has ordered the start.
+    Imminent,
+}
+
 impl Mount {
     /// Returns the place of its data. `None` if it keeps none on a disk of the node.
     #[must_use]

@@ -87,7 +87,9 @@ pub use cluster_state::{
 pub use codes::condition_pages;
 pub use constraint::{Constraint, ENGINE_LABELS, NODE_LABELS, NodeAttributes};
 pub use contents::{Container, NodeContents};
-pub use data::{DATA_LABEL, DATA_LABEL_VALUES, LocalData, Mount, MountKind, is_on_local_disk};
+pub use data::{
+    DATA_LABEL, DATA_LABEL_VALUES, LocalData, Mount, MountKind, Overlap, is_on_local_disk,
+};
 pub use data_backup::{
     BACKUP_LABEL, BackupFacts, BackupOrder, BackupSummary, Consistency, DataFacts, DataMount,
     DataService, STOP_LEASE, ServiceStop, StopStep, SwarmOrder, TaskFile, short_size,

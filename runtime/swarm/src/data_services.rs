@@ -47,16 +47,7 @@ impl Engine {
     /// If Docker does not answer.
     pub async fn has_task_with_data(&self) -> Result<bool, EngineError> {
         let listed = self.send_json("/containers/json?all=1", None).await?;
-        let tasks = items(&listed).filter(|container| container["Labels"][TASK_LABEL].is_string());
-        Ok(tasks.flat_map(|task| items(&task["Mounts"])).any(|listed| {
-            let mount = Mount {
-                kind: mount_kind(listed["Type"].as_str()),
-                source: text(listed.get("Name").unwrap_or(&listed["Source"])),
-                is_read_only: listed["RW"] == false,
-                ..Mount::default()
-            };
-            mount.local_data().is_some()
-        }))
+        Ok(items(&listed).any(writes_data))
     }
 
     /// True if the container of a task runs on this engine.
@@ -141,7 +132,21 @@ impl ManagerEngine {
     }
 }
 
-fn items(list: &Value) -> std::slice::Iter<'_, Value> {
+/// True for an item of Docker's list of containers that is a task, and can write to local data.
+pub(crate) fn writes_data(container: &Value) -> bool {
+    let is_data = |listed: &Value| {
+        let mount = Mount {
+            kind: mount_kind(listed["Type"].as_str()),
+            source: text(listed.get("Name").unwrap_or(&listed["Source"])),
+            is_read_only: listed["RW"] == false,
+            ..Mount::default()
+        };
+        mount.local_data().is_some()
+    };
+    container["Labels"][TASK_LABEL].is_string() && items(&container["Mounts"]).any(is_data)
+}
+
+pub(crate) fn items(list: &Value) -> std::slice::Iter<'_, Value> {
     list.as_array().map_or(&[][..], Vec::as_slice).iter()
 }
 

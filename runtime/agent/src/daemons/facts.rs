@@ -1,5 +1,5 @@
 //! Reports of a node's facts to all managers, the probes that they order, the removal of unused
-//! images, and the start of containers that a drain has left without their network.
+//! images, fencing, and the start of containers that a drain has left without their network.
 
 mod collector;
 
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::collector::Collector;
 use super::operator_keys::OperatorKeys;
-use super::{data_jobs, images, transfers};
+use super::{data_jobs, fencing, images, transfers};
 use crate::boot::package_guards::{self, EngineState};
 use crate::boot::{BootPaths, Steps, document_of};
 use crate::effects::Effects;
@@ -76,6 +76,7 @@ pub async fn report_facts(paths: BootPaths, events: Arc<dyn EventSink>) -> Resul
         () = follow_traffic(&paths, steps(), &managers, (&keys, &effects), &keepalived, &order_ip, &orders) => {}
         () = orders.images.follow(&paths, &managers) => {}
         () = transfers::follow(&paths, steps(), &managers, has_transfer) => {}
+        () = fencing::follow(&paths, steps(), &managers) => {}
         () = effects.run(&engine, &paths.program) => {}
         () = keepalived.follow(wanted_ip, &report_ip, warn) => {}
     }

@@ -9,8 +9,8 @@ use std::time::Duration;
 use kit_join::{NodeAnswer, NodeRequest};
 use kit_model::{
     Address, Availability, BackupOrder, Claim, ClusterState, DataService, DrainHazard, Generation,
-    Leadership, Level, MEMBER_LABEL, Node, NodeId, NodeState, STOP_LEASE, ServiceMode, ServiceStop,
-    Spec, StopStep, SwarmOrder, SwarmService, SwarmView, TaskState, Workload,
+    Leadership, Level, MEMBER_LABEL, Node, NodeId, NodeState, Overlap, STOP_LEASE, ServiceMode,
+    ServiceStop, Spec, StopStep, SwarmOrder, SwarmService, SwarmView, TaskState, Workload,
 };
 use kit_planner::RESTORE_PAUSE;
 use kit_swarm::{ManagerEngine, ServiceDefinition};
@@ -198,6 +198,12 @@ impl DataRequests {
 }
 
 impl JoinService {
+    /// Tells `sender` whether its `task` may run next to an earlier one. Any manager answers.
+    pub(super) async fn overlap(&self, sender: &NodeId, task: &str) -> Option<Overlap> {
+        let engine = self.data.as_ref()?.manager.engine();
+        engine.overlap(sender, task).await.ok()?
+    }
+
     pub(super) async fn answer_about_data(
         &self,
         request: NodeRequest,

@@ -335,6 +335,10 @@ impl JoinHandler for JoinQueue {
         if request == NodeRequest::NeededImages {
             return service.needed_images().await.unwrap_or(NodeAnswer::Refused);
         }
+        if let NodeRequest::Overlap { task } = &request {
+            let overlap = service.overlap(&sender.node, task).await;
+            return overlap.map_or(NodeAnswer::Refused, NodeAnswer::Overlap);
+        }
         if let NodeRequest::Backups | NodeRequest::Stop { .. } = request {
             return service.answer_about_data(request, &sender.node, from).await;
         }
