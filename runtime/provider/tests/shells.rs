@@ -156,6 +156,7 @@ struct Machine {
     shell: Vec<&'static str>,
     fetch_seconds: u64,
     all_seconds: u64,
+    wait_seconds: u64,
     fetch_blocks: u64,
 }
 
@@ -190,6 +191,7 @@ impl Machine {
             shell: shell.to_vec(),
             fetch_seconds: 120,
             all_seconds: 3600,
+            wait_seconds: 0,
             fetch_blocks: 1 << 20,
         };
         for tool in TOOLS {
@@ -261,6 +263,12 @@ impl Machine {
             (
                 "KIT_ALL_SECONDS=480",
                 format!("KIT_ALL_SECONDS={}", self.all_seconds),
+            ),
+            // The shell of BusyBox would run its own command, whatever the PATH.
+            ("poweroff", "echo the power is off >&2".to_owned()),
+            (
+                "KIT_WAIT_SECONDS=3600",
+                format!("KIT_WAIT_SECONDS={}", self.wait_seconds),
             ),
             (
                 "KIT_FETCH_BLOCKS=1048576",
@@ -485,7 +493,11 @@ fn interrupted_boot_is_repeated_at_the_next_start() {
 
 #[test]
 fn first_machine_shows_its_login_and_waits_for_kitc() {
-    on_each(machines(), |machine| {
+    let mut machines = machines();
+    for machine in &mut machines {
+        machine.wait_seconds = 3600;
+    }
+    on_each(machines, |machine| {
         let sudoers = "# User rules for admin\nadmin ALL=(ALL) NOPASSWD:ALL\n";
         fs::write(machine.path("90-cloud-init-users"), sudoers).unwrap();
         fs::write(
@@ -604,6 +616,32 @@ fn download_from_a_manager_is_repeated() {
             revision: None,
         };
         machine.assert_booted(&machine.boot(&data), KITC);
+    });
+}
+
+#[test]
+fn machine_that_gets_no_kitc_turns_itself_off() {
+    on_each(machines(), |machine| {
+        let manager = Server::answering(vec![Answer::Status("404 Not Found")]);
+        let address = manager.url.split('?').next().unwrap();
+        for (managers, words) in [
+            (vec![], "waiting for kitc over SSH"),
+            (
+                vec![format!("{address}/{}", sha256(KITC))],
+                "no manager sent kitc",
+            ),
+        ] {
+            let output = machine.boot(&UserData {
+                boot: &document(),
+                managers: &managers,
+                program: None,
+                setup: None,
+                ssh_port: None,
+                revision: None,
+            });
+            machine.assert_refused(&output, words);
+            machine.assert_refused(&output, "the power is off");
+        }
     });
 }
 

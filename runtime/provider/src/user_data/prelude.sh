@@ -220,13 +220,19 @@ kit_program() {
   KIT_URL=$kit_fallback
   if [ -z "$KIT_URL" ]; then
     KITC=${kit_own:-$KITC}
-    # The operator who creates a machine sends the program if it is no release.
-    [ -e "$KITC" ] || [ -n "$KIT_MANAGERS" ] || kit_say "waiting for kitc over SSH"
-    kit_end=$(($(kit_uptime) + 3600))
+    if [ -e "$KITC" ]; then
+      return
+    elif [ -z "$KIT_MANAGERS" ]; then
+      # The operator who creates a machine sends the program if it is no release.
+      kit_say "waiting for kitc over SSH"
+    else
+      kit_say "boot failed: no manager sent kitc${kit_why:+: $kit_why}"
+      [ ! -e "$KIT_SERVICE" ] || exit 1
+    fi
+    kit_end=$(($(kit_uptime) + KIT_WAIT_SECONDS))
     until [ -e "$KITC" ]; do
-      [ -z "$KIT_MANAGERS" ] || kit_die "no manager sent kitc${kit_why:+: $kit_why}"
-      # The operator is gone, and a running machine costs money. `kitc apply` starts it again.
-      [ "$(kit_uptime)" -lt "$kit_end" ] || poweroff
+      # No operator and no leader looks after this machine, and it costs money. `kitc apply` starts it again.
+      [ "$(kit_uptime)" -lt "$kit_end" ] || { poweroff; exit 1; }
       sleep 1
     done
     return
@@ -269,6 +275,8 @@ export PATH
 KIT_TRIES=12
 # Maximum time for all downloads. A join ticket is valid for fifteen minutes, which must include setup and boot.
 KIT_ALL_SECONDS=480
+# Time after which a new machine without kitc turns itself off.
+KIT_WAIT_SECONDS=3600
 # Maximum time for one download: about 15 MB at 50 KB/s.
 KIT_FETCH_SECONDS=300
 # Maximum size of kitc in blocks of 512 bytes: 512 MiB, enough for a debug build. Some shells count blocks of 1024 bytes,
