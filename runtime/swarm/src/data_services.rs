@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bollard::models;
 use kit_model::{
-    Address, BACKUP_LABEL, DataMount, DataService, Mount, Repository, Spec, StoreError, TaskFile,
+    Address, BACKUP_LABEL, DataMount, DataService, LocalData, Mount, Repository, Spec, StoreError,
+    TaskFile,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -47,7 +48,7 @@ impl Engine {
     /// If Docker does not answer.
     pub async fn has_task_with_data(&self) -> Result<bool, EngineError> {
         let listed = self.send_json("/containers/json?all=1", None).await?;
-        Ok(items(&listed).any(writes_data))
+        Ok(items(&listed).any(|container| !data_of_task(container).is_empty()))
     }
 
     /// True if the container of a task runs on this engine.
@@ -132,18 +133,18 @@ impl ManagerEngine {
     }
 }
 
-/// True for an item of Docker's list of containers that is a task, and can write to local data.
-pub(crate) fn writes_data(container: &Value) -> bool {
-    let is_data = |listed: &Value| {
-        let mount = Mount {
-            kind: mount_kind(listed["Type"].as_str()),
-            source: text(listed.get("Name").unwrap_or(&listed["Source"])),
-            is_read_only: listed["RW"] == false,
-            ..Mount::default()
-        };
-        mount.local_data().is_some()
-    };
-    container["Labels"][TASK_LABEL].is_string() && items(&container["Mounts"]).any(is_data)
+/// Returns the data to which an item of Docker's list of containers can write, if it is a task.
+pub(crate) fn data_of_task(container: &Value) -> Vec<LocalData> {
+    if !container["Labels"][TASK_LABEL].is_string() {
+        return Vec::new();
+    }
+    let mounts = items(&container["Mounts"]).map(|listed| Mount {
+        kind: mount_kind(listed["Type"].as_str()),
+        source: text(listed.get("Name").unwrap_or(&listed["Source"])),
+        is_read_only: listed["RW"] == false,
+        ..Mount::default()
+    });
+    mounts.filter_map(|mount| mount.local_data()).collect()
 }
 
 pub(crate) fn items(list: &Value) -> std::slice::Iter<'_, Value> {

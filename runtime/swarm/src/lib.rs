@@ -58,7 +58,7 @@ pub use manager::{ManagerEngine, SwarmError};
 pub use membership::{NodeAddresses, SwarmMembership};
 pub use names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, UID_LABEL};
 pub use on_disk::{NodeOnDisk, data_path_on_disk, node_on_disk};
-pub use overlap::{TaskContainer, TaskEvent};
+pub use overlap::{TaskChange, TaskContainer, TaskEvent};
 pub use overlay::{DEFAULT_MTU, MTU_OPTION};
 pub use raft_log::{RaftError, committed_on_disk};
 pub use registry_logins::registry_logins;

@@ -1,6 +1,6 @@
-//! Fencing: kills a task with data if Docker is about to start its successor next to it, as it does
-//! when a node returns from a partition. For a database, that is a crash, from which it recovers.
-//! From two writers, it does not.
+//! Fencing: kills a task if Docker is about to start its successor on the same data, as it does when
+//! a node returns from a partition. For a database, that is a crash, from which it recovers. From two
+//! writers, it does not.
 //!
 //! Docker has no hook before a start, so this is a race: one question to a manager, against the
 //! set-up of a container's network and the start of its program.
@@ -14,10 +14,10 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use kit_join::{NodeAnswer, NodeRequest, PORT, ask_as_node};
 use kit_model::Overlap;
-use kit_swarm::{Engine, TaskContainer, TaskEvent};
+use kit_swarm::{Engine, TaskChange, TaskContainer, TaskEvent};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::boot::{BootPaths, Steps};
 
@@ -26,11 +26,11 @@ use crate::boot::{BootPaths, Steps};
 /// worker that finishes its job.
 const FENCE_WITHIN: Duration = Duration::from_secs(30);
 
-/// Interval of the question while the Swarm postpones a start.
+/// Shortest interval between two questions about one task.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// Timeout of one question.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// Timeout of one question. A manager may keep its answer back for 2 s.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// Pause before the next attempt to get Docker's events.
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
@@ -40,8 +40,8 @@ struct Fence<'a> {
     paths: &'a BootPaths,
     steps: Steps<'a>,
     managers: &'a watch::Receiver<Vec<IpAddr>>,
-    /// Time at which each running task got its signal to stop.
-    stopping: Mutex<HashMap<TaskContainer, Instant>>,
+    /// The first time at which each running task got a signal, by its number.
+    signals: Mutex<HashMap<TaskContainer, HashMap<usize, Instant>>>,
 }
 
 /// Watches the starts of tasks. Runs until it is dropped.
@@ -55,44 +55,84 @@ pub(super) async fn follow(
         paths,
         steps,
         managers,
-        stopping: Mutex::default(),
+        signals: Mutex::default(),
     };
     loop {
         if let Ok(events) = fence.engine.task_events().await {
-            let handle = |(container, event)| fence.handle(container, event);
-            events.for_each_concurrent(None, handle).await;
+            events
+                .for_each_concurrent(None, |event| fence.handle(event))
+                .await;
         }
         sleep(RECONNECT_AFTER).await;
     }
 }
 
 impl Fence<'_> {
-    async fn handle(&self, container: TaskContainer, event: TaskEvent) {
-        match event {
-            TaskEvent::Created => self.make_way_for(&container).await,
-            TaskEvent::Stopping => {
-                let mut stopping = self.stopping.lock();
-                stopping.entry(container).or_insert_with(Instant::now);
+    async fn handle(
+        &self,
+        TaskEvent {
+            container,
+            change,
+            age,
+        }: TaskEvent,
+    ) {
+        let Some(at) = Instant::now().checked_sub(age) else {
+            return;
+        };
+        match change {
+            TaskChange::Created if age < FENCE_WITHIN => self.make_way_for(&container, at).await,
+            TaskChange::Created => {}
+            TaskChange::Signalled(signal) => {
+                let mut signals = self.signals.lock();
+                signals
+                    .entry(container)
+                    .or_default()
+                    .entry(signal)
+                    .or_insert(at);
             }
-            TaskEvent::Ended => drop(self.stopping.lock().remove(&container)),
+            TaskChange::Ended => drop(self.signals.lock().remove(&container)),
         }
     }
 
-    async fn make_way_for(&self, successor: &TaskContainer) {
-        let created_at = Instant::now();
+    async fn make_way_for(&self, successor: &TaskContainer, created_at: Instant) {
+        let mut deadlines = HashMap::new();
+        let mut is_answered = true;
         loop {
             let writers = self.engine.earlier_writers(successor).await;
             let mut writers = writers.unwrap_or_default();
-            writers.retain(|it| may_kill(self.stopping.lock().get(it).copied(), created_at));
-            if writers.is_empty() {
-                return;
+            for writer in &writers {
+                if !deadlines.contains_key(writer) {
+                    let since = self.stopping_since(writer).await.unwrap_or(created_at);
+                    deadlines.insert(writer.clone(), since.min(created_at) + FENCE_WITHIN);
+                }
             }
-            match self.ask(successor).await {
+            writers.retain(|writer| deadlines.get(writer) > Some(&Instant::now()));
+            if writers.is_empty() {
+                break;
+            }
+            let asked_at = Instant::now();
+            let overlap = self.ask(successor).await;
+            is_answered = overlap.is_some();
+            match overlap {
                 Some(Overlap::Allowed) => return,
                 Some(Overlap::Imminent) => return self.kill(&writers, successor).await,
-                Some(Overlap::Postponed) | None => sleep(ASK_EVERY).await,
+                Some(Overlap::Postponed) | None => sleep_until(asked_at + ASK_EVERY).await,
             }
         }
+        if !is_answered {
+            let name = successor.name();
+            let what =
+                format!("{name} may have run next to an earlier task: no manager has answered");
+            self.steps.warn("fencing", what);
+        }
+    }
+
+    /// Returns when a task got its stop signal. Other signals may only make it read its settings.
+    async fn stopping_since(&self, task: &TaskContainer) -> Option<Instant> {
+        let signals = self.signals.lock().get(task)?.clone();
+        signals
+            .get(&self.engine.stop_signal(task).await.ok()??)
+            .copied()
     }
 
     /// Returns the first answer of a manager. One that is down must not delay it.
@@ -114,33 +154,11 @@ impl Fence<'_> {
         for writer in writers {
             let (old, new) = (writer.name(), successor.name());
             let what = match self.engine.kill_task(writer).await {
-                Ok(()) => format!("killed {old}, because Docker starts {new} on the same data"),
+                Ok(false) => continue,
+                Ok(true) => format!("killed {old}, because Docker starts {new} on the same data"),
                 Err(why) => format!("cannot kill {old} before Docker starts {new}: {why}"),
             };
             self.steps.warn("fencing", what);
         }
-    }
-}
-
-/// True for [`FENCE_WITHIN`] after a task's signal to stop, or after the creation of its successor
-/// if that came first.
-fn may_kill(signalled_at: Option<Instant>, created_at: Instant) -> bool {
-    signalled_at.unwrap_or(created_at).min(created_at).elapsed() < FENCE_WITHIN
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::time::advance;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn task_that_has_been_stopping_for_long_keeps_its_grace_period() {
-        let start = Instant::now();
-        assert!(may_kill(None, start));
-        assert!(may_kill(Some(start), start));
-        advance(FENCE_WITHIN).await;
-        assert!(!may_kill(Some(start), Instant::now()));
-        assert!(!may_kill(None, start));
     }
 }

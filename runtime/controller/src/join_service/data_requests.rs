@@ -15,6 +15,7 @@ use kit_model::{
 use kit_planner::RESTORE_PAUSE;
 use kit_swarm::{ManagerEngine, ServiceDefinition};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::JoinService;
@@ -29,6 +30,12 @@ const MAX_AGE_FOR_SLOTS: Duration = Duration::from_secs(5);
 /// Interval at which the leader looks for abandoned stops.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
+/// Time for which an answer waits for the start of a postponed task, and the number of such answers.
+/// Each has a connection and reads its task, so the update of a global service must not add one for
+/// each node.
+const POSTPONE_FOR: Duration = Duration::from_secs(2);
+const MAX_POSTPONED: usize = 8;
+
 pub(super) struct DataRequests {
     pub(super) manager: Arc<ManagerEngine>,
     pub(super) logins: super::image_requests::LoginCache,
@@ -39,6 +46,7 @@ pub(super) struct DataRequests {
     turns: Mutex<StopTurns>,
     /// The slots that a listing has confirmed.
     slots: Mutex<BTreeMap<NodeId, Claim>>,
+    postponed: Semaphore,
 }
 
 struct Seen {
@@ -129,6 +137,7 @@ impl DataRequests {
             leases: Mutex::default(),
             turns: Mutex::default(),
             slots: Mutex::default(),
+            postponed: Semaphore::new(MAX_POSTPONED),
         }
     }
 
@@ -200,8 +209,11 @@ impl DataRequests {
 impl JoinService {
     /// Tells `sender` whether its `task` may run next to an earlier one. Any manager answers.
     pub(super) async fn overlap(&self, sender: &NodeId, task: &str) -> Option<Overlap> {
-        let engine = self.data.as_ref()?.manager.engine();
-        engine.overlap(sender, task).await.ok()?
+        let data = self.data.as_ref()?;
+        let place = data.postponed.try_acquire();
+        let patience = place.as_ref().map_or(Duration::ZERO, |_| POSTPONE_FOR);
+        let engine = data.manager.engine();
+        engine.overlap(sender, task, patience).await.ok()?
     }
 
     pub(super) async fn answer_about_data(
