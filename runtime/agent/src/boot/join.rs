@@ -53,9 +53,12 @@ pub(crate) struct JoinAttempts {
 }
 
 /// Reason why no leader has accepted a request.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum NoAnswer {
+    #[error("{0}")]
     NotYet(String),
     /// It was refused permanently.
+    #[error("{0}")]
     Never(String),
 }
 
@@ -131,7 +134,7 @@ impl JoinAttempts {
     ///
     /// # Errors
     /// The reason why no manager has accepted the report.
-    pub(crate) async fn send_report(&self, found: &BootReport) -> Result<(), String> {
+    pub(crate) async fn send_report(&self, found: &BootReport) -> Result<(), NoAnswer> {
         // Managers may have changed since the machine was created. A removed one gets no secret,
         // and its answer is not used.
         let pin = SwarmPin {
@@ -139,10 +142,9 @@ impl JoinAttempts {
             ..self.pin.clone()
         };
         let request = self.request.clone().reporting(found.clone());
-        match self.ask_leader(&request, &pin).await {
-            Ok((Answer::Stored {}, _)) => Ok(()),
-            Ok(_) => Err("the leader has not stored it".to_owned()),
-            Err(NoAnswer::NotYet(why) | NoAnswer::Never(why)) => Err(why),
+        match self.ask_leader(&request, &pin).await? {
+            (Answer::Stored {}, _) => Ok(()),
+            _ => Err(NoAnswer::NotYet("the leader has not stored it".to_owned())),
         }
     }
 

@@ -620,7 +620,10 @@ impl Machine<'_> {
         let reported = match self.join_attempts().await {
             Ok(Some(join_attempts)) => timeout(REPORT_TIMEOUT, join_attempts.send_report(&found))
                 .await
-                .unwrap_or_else(|_| Err("no manager answers".to_owned())),
+                .map_or_else(
+                    |_| Err("no manager answers".to_owned()),
+                    |sent| sent.map_err(|why| why.to_string()),
+                ),
             Ok(None) => Err("this machine has no join ticket".to_owned()),
             Err(error) => Err(error.message),
         };

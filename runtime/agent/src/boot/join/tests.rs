@@ -275,13 +275,13 @@ async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
         Some(Answer::Stored {}),
     ])
     .await;
-    assert_eq!(managers.join_attempts().send_report(&found).await, Ok(()));
+    managers.join_attempts().send_report(&found).await.unwrap();
     assert_eq!(managers.asked(), [1, 4]);
     drop(managers);
     let managers =
         Managers::with_answers(vec![elsewhere(None), None, refused("wrong-ticket", false)]).await;
     let why = managers.join_attempts().send_report(&found).await;
-    assert!(why.unwrap_err().ends_with("(wrong-ticket)"));
+    assert!(why.unwrap_err().to_string().ends_with("(wrong-ticket)"));
     assert_eq!(managers.asked(), [1, 3]);
     drop(managers);
 
