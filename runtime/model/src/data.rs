@@ -70,7 +70,7 @@ pub enum LocalData {
     Path(String),
 }
 
-/// Whether a new task will run next to an earlier task of its replica, on the same data.
+/// Prospect that a new task runs next to an earlier task of its replica, on the same data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Overlap {

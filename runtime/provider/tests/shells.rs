@@ -264,7 +264,7 @@ impl Machine {
                 "KIT_ALL_SECONDS=480",
                 format!("KIT_ALL_SECONDS={}", self.all_seconds),
             ),
-            // The shell of BusyBox would run its own command, whatever the PATH.
+            // The shell of BusyBox ignores the PATH, and would run its own command.
             ("poweroff", "echo the power is off >&2".to_owned()),
             (
                 "KIT_WAIT_SECONDS=3600",
