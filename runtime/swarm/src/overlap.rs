@@ -312,6 +312,7 @@ mod tests {
             .overlap(&NodeId::from("n1"), "t1", Duration::MAX)
             .await;
         assert_eq!(overlap, Ok(Some(Overlap::Imminent)));
+        assert_eq!(fake.asked.lock().len(), 3, "it has read the task again");
     }
 
     /// Returns the names of the earlier writers of `db.1.new`, which mounts the volume `db`.
