@@ -417,7 +417,7 @@ impl Engine {
     }
 
     /// Waits for the answer to a request.
-    async fn in_time<T>(
+    pub(crate) async fn in_time<T>(
         &self,
         time_limit: Duration,
         answer: impl Future<Output = Result<T, EngineError>>,

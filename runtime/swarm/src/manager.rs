@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::models;
-use bollard::models::{LocalNodeState, SwarmInfo};
+use bollard::models::{LocalNodeState, SystemInfo};
 use bollard::query_parameters::ListNodesOptions;
 use itertools::Itertools as _;
 use kit_model::{
@@ -371,23 +371,68 @@ impl Engine {
 /// (Docker Engine 20.10 to 28.5, measured).
 const SECOND_ATTEMPT: Duration = Duration::from_millis(500);
 
-/// ID of the local node, once Docker has reported it.
-type OwnNode = parking_lot::Mutex<Option<String>>;
+/// Time for which an unanswered `docker info` prevents the next one.
+const INFO_STAYS_OPEN: Duration = Duration::from_secs(50);
 
-/// Returns the leadership, from the list of managers.
+/// Finds the ID of the local node.
 ///
-/// Only `docker info` has the ID of the local node. Docker starts three processes for each such
-/// request and finishes it even if the client has gone, so slow machines could not keep up with one
-/// a second (20.10 on user-mode Linux: the Swarm lost its leader again and again). It is sent until
-/// the ID is known, and when the list no longer has it.
-async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> Leadership {
-    let remembered = known.lock().clone();
-    let own = match remembered {
-        Some(own) => own,
-        None => match read_own_node(engine).await {
-            Ok(own) => own,
-            Err(leadership) => return leadership,
-        },
+/// Only `docker info` has it. Docker starts three processes for each such request, and finishes it
+/// even if the client has gone. With two of them a second, managers that had been overloaded once
+/// stayed so, and had no leader for 13 minutes (20.10 on user-mode Linux).
+#[derive(Debug, Default)]
+struct OwnNode {
+    id: parking_lot::Mutex<Option<String>>,
+    /// Locked until Docker has answered, also after the caller's timeout.
+    request: Arc<Mutex<()>>,
+}
+
+impl OwnNode {
+    fn known(&self) -> Option<String> {
+        self.id.lock().clone()
+    }
+
+    /// Returns the ID, if the node is a manager.
+    async fn read(self: &Arc<Self>, engine: &Engine) -> Result<String, Leadership> {
+        if let Some(id) = self.known() {
+            return Ok(id);
+        }
+        // An operator's command ends soon, and must not wait for a request under a dead leader.
+        if engine.is_patient {
+            let info = || {
+                let engine = engine.clone();
+                async move { engine.info(QUERY_TIMEOUT).await }
+            };
+            return own_node(first_answer(info, 2).await);
+        }
+        let answer = async { Ok(self.request_in_turn(engine).await) };
+        let answer = engine.in_time(QUERY_TIMEOUT, answer).await;
+        answer.map_err(unanswered)?
+    }
+
+    /// Asks Docker after it has answered the previous request. Stores an ID that arrives late.
+    async fn request_in_turn(self: &Arc<Self>, engine: &Engine) -> Result<String, Leadership> {
+        let turn = Arc::clone(&self.request).lock_owned().await;
+        if let Some(id) = self.known() {
+            return Ok(id);
+        }
+        let (own, engine) = (Arc::clone(self), engine.clone());
+        let request = tokio::spawn(async move {
+            let id = own_node(engine.info(INFO_STAYS_OPEN).await);
+            *own.id.lock() = id.clone().ok();
+            drop(turn);
+            id
+        });
+        request
+            .await
+            .unwrap_or_else(|error| Err(Leadership::Unknown(error.to_string())))
+    }
+}
+
+/// Returns the leadership, from the list of managers. Forgets an own ID that is not in the list.
+async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &Arc<OwnNode>) -> Leadership {
+    let own = match known.read(engine).await {
+        Ok(own) => own,
+        Err(leadership) => return leadership,
     };
     let managers = || {
         let engine = engine.clone();
@@ -404,19 +449,8 @@ async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> L
     };
     let leadership =
         answer.map_or_else(unanswered, |nodes| leadership_from_nodes(&own, &nodes, uid));
-    *known.lock() = is_own.then_some(own);
+    *known.id.lock() = is_own.then_some(own);
     leadership
-}
-
-/// Returns the ID of the local node, if it is a manager. `docker info` reports a missing leader
-/// only in its `Error` field.
-async fn read_own_node(engine: &Engine) -> Result<String, Leadership> {
-    let info = || {
-        let engine = engine.clone();
-        async move { engine.info(QUERY_TIMEOUT).await }
-    };
-    let info = first_answer(info, 2).await.map_err(unanswered)?;
-    own_node(info.swarm.unwrap_or_default())
 }
 
 /// Returns the first answer of several attempts. The time between them grows by `factor`, because
@@ -450,8 +484,10 @@ fn unanswered(error: EngineError) -> Leadership {
     }
 }
 
-/// Returns the ID of the local node, if it is a manager and the Swarm has a leader.
-fn own_node(swarm: SwarmInfo) -> Result<String, Leadership> {
+/// Returns the ID of the local node, if it is a manager and the Swarm has a leader. `docker info`
+/// reports a missing leader only in its `Error` field.
+fn own_node(info: Result<SystemInfo, EngineError>) -> Result<String, Leadership> {
+    let swarm = info.map_err(unanswered)?.swarm.unwrap_or_default();
     let error_text = swarm.error.unwrap_or_default();
     if is_no_leader_error(&error_text) {
         return Err(Leadership::NoLeader(words_of(&error_text).to_owned()));
@@ -655,6 +691,7 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use kit_model::{Availability, NodeRole};
+    use tokio::sync::oneshot;
 
     use super::*;
     use crate::engine::tests::{FakeEngine, Reply, error_reply, reply};
@@ -706,7 +743,7 @@ mod tests {
         observe_leader(
             &FakeEngine::with_replies(answers).engine,
             &"u".into(),
-            &OwnNode::default(),
+            &Arc::default(),
         )
         .await
     }
@@ -724,7 +761,7 @@ mod tests {
             other(),
             managers("two"),
         ];
-        let (fake, known) = (FakeEngine::with_replies(replies), OwnNode::default());
+        let (fake, known) = (FakeEngine::with_replies(replies), Arc::default());
         let observe = async || observe_leader(&fake.engine, &"u".into(), &known).await;
         assert_eq!(observe().await, Leadership::Leader);
         assert_eq!(
@@ -772,6 +809,24 @@ mod tests {
                 "{seen:?}"
             );
         }
+    }
+
+    #[tokio::test]
+    async fn overloaded_engine_has_one_docker_info_open_and_its_late_answer_counts() {
+        let (release, released) = oneshot::channel();
+        let late = Reply::After(released, Box::new(manager()));
+        let fake = FakeEngine::with_replies(vec![late, managers("one")]);
+        let known = Arc::default();
+        let observe = async || observe_leader(&fake.engine, &"u".into(), &known).await;
+
+        let (first, second) = tokio::join!(observe(), observe());
+        assert!(matches!(first, Leadership::Unknown(_)), "{first:?}");
+        assert!(matches!(second, Leadership::Unknown(_)), "{second:?}");
+        release.send(()).unwrap();
+
+        assert_eq!(observe().await, Leadership::Leader);
+        let asked = fake.asked();
+        assert_eq!(asked.iter().filter(|it| *it == "GET /info").count(), 1);
     }
 
     #[tokio::test(start_paused = true)]

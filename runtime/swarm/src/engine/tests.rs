@@ -3,6 +3,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixListener;
+use tokio::sync::oneshot;
 
 use super::*;
 
@@ -16,6 +17,8 @@ pub(crate) enum Reply {
     Disconnect,
     /// Never answers.
     None,
+    /// Behaves so after this signal. Later requests wait.
+    After(oneshot::Receiver<()>, Box<Reply>),
 }
 
 /// Fake engine with prepared answers that records its requests.
@@ -49,7 +52,7 @@ impl FakeEngine {
                 let request = read_request(&mut stream).await;
                 // As Docker 20.10, but it requires the version. Tests see the requests without
                 // it.
-                let answer = match request.split_once(" /v1.41/") {
+                let mut answer = match request.split_once(" /v1.41/") {
                     Some((method, rest)) => {
                         let request = format!("{method} /{rest}");
                         let answer = answer(&request);
@@ -65,6 +68,10 @@ impl FakeEngine {
                         &format!("wrong version in the request line: {request}"),
                     ),
                 };
+                while let Reply::After(signal, later) = answer {
+                    signal.await.unwrap();
+                    answer = *later;
+                }
                 match answer {
                     Reply::Complete(status, body) => {
                         let head =
@@ -83,7 +90,7 @@ impl FakeEngine {
                         .await
                         .unwrap(),
                     Reply::Disconnect => drop(stream),
-                    Reply::None => kept.push(stream),
+                    Reply::None | Reply::After(..) => kept.push(stream),
                 }
             }
         });
