@@ -44,6 +44,9 @@ need_kitc() { # [OPTION OF CARGO...] : for the message if it is missing
   [ -x "$kitc" ] || die "no kitc at $kitc: cargo build${*:+ $*}"
 }
 
+# Ends a drill that would wait in vain for a failpoint. Only a program that has them contains the name of their variable.
+need_failpoints() { grep -q KIT_FAILPOINTS "$kitc" || die "$kitc has no failpoints: this drill needs a debug build in \$KITC"; }
+
 # Ends a drill that has no such step, before it creates any machine.
 need_functions() { # NAME...
   local name
