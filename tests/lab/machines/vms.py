@@ -97,6 +97,8 @@ class VirtualMachine(Machine):
                 return
             self._should_run = False
         log("died:", self.name, "exit status", status)
+        if status:  # the console is deleted with the machine
+            log("its console ends with:\n" + self.console()[-2000:].decode(errors="replace"))
         self.owner.on_exit(status)
 
     def _shut_down(self):
