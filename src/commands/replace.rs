@@ -35,8 +35,8 @@ pub(crate) struct Replace {
     #[command(flatten)]
     volume: VolumeArgs,
 
-    /// If the member's volume is lost or unusable, give it an empty one. A healthy member keeps its
-    /// volume
+    /// Give the member's next machine an empty volume, even if its own still exists. A healthy member
+    /// keeps its volume
     #[arg(long, group = "part", conflicts_with = "allow_outage")]
     new_volume: bool,
 
@@ -116,9 +116,14 @@ impl Replace {
                 &mut approval.rejoins,
                 "joins as a new node if its Swarm state is unusable",
             ),
+            false if operator.has_hosts() => (
+                &mut approval.replace_volumes,
+                "joins as a new node, unless it is healthy before Kit sets it up again",
+            ),
             false => (
                 &mut approval.replace_volumes,
-                "gets an empty volume if its own is lost or unusable",
+                "gets an empty volume with its next machine, unless it is healthy before that. If it \
+                 has a volume then, that is kept, but no longer used",
             ),
         };
         approved.push(address.clone());

@@ -13,7 +13,7 @@ pub enum Order {
     Replace(Address, Option<VolumeSource>),
     /// Work for each host of these groups or members. `None` cancels their orders.
     Reboot(Vec<Address>, Option<Maintenance>),
-    /// An empty volume for a member, if its own is lost or unusable.
+    /// An empty volume for the next machine of a member that is not healthy.
     NewVolume(Address),
     /// The tasks of a member or slot leave its node. [`Operator::review_drain`] forecasts that.
     Drain(Address),
