@@ -136,12 +136,12 @@ impl<'a> Page<'a> {
             )?;
         }
         writeln!(out)?;
-        self.recoveries(out)?;
+        self.recoveries(subject, out)?;
         self.service_outages(out)?;
         self.verdict(subject, out)
     }
 
-    fn recoveries(&self, out: &mut impl Write) -> Result<(), Failure> {
+    fn recoveries(&self, subject: &SimulatedCluster, out: &mut impl Write) -> Result<(), Failure> {
         let run = self.run;
         for recovery in &run.recoveries {
             let address = &recovery.address;
@@ -160,10 +160,10 @@ impl<'a> Page<'a> {
                     .into_iter()
                     .filter_map(|(holds, what)| holds.then_some(what))
                     .join(", ");
-                    let machine = if recovery.other_machine {
-                        "a new machine"
-                    } else {
-                        "the same machine"
+                    let machine = match recovery.other_machine {
+                        true if subject.has_hosts() => "the same host, set up again",
+                        true => "a new machine",
+                        false => "the same machine",
                     };
                     let with = if same_parts.is_empty() { "" } else { " with " };
                     writeln!(
@@ -230,7 +230,7 @@ impl<'a> Page<'a> {
                         "LOST. After a node had failed, no task could read it [KIT7096]"
                     }
                     DataOutcome::LostWithVolume => {
-                        "LOST, or set back to a snapshot. The member took no task until the simulated operator accepted that [KIT7110]"
+                        "LOST, or set back to a snapshot or backup. The member took no task until the simulated operator had decided [KIT7110]"
                     }
                     DataOutcome::StartedElsewhere => {
                         "LOST with its disk. No constraint kept Docker from starting the task on another node [KIT7110]"

@@ -117,6 +117,22 @@ fn stack_gets_the_longest_outage_of_each_service() {
 }
 
 #[test]
+fn erased_host_is_installed_again_and_its_backup_saves_rows() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
+    command
+        .args(["simulate", "cluster.kit", "--stack", "shop=stack.yml"])
+        .args(["--back-up", "40s", "--wipe", "managers.m3@60s"])
+        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/first-app"));
+    let text = String::from_utf8(command.output().expect("kitc").stdout).expect("UTF-8");
+    assert!(
+        text.contains(": the same host, set up again with the same IP."),
+        "{text}"
+    );
+    assert!(text.contains("set back to a snapshot or backup"), "{text}");
+    assert!(text.contains("Lost rows: 20 of 60,"), "{text}");
+}
+
+#[test]
 fn slow_stop_violates_no_invariant() {
     let services = "services: { db: { stop_grace_period: 30m, deploy: { replicas: 3 } } }";
     let (code, text) = simulate_stack(services, &["--update", "10s"]);
