@@ -420,7 +420,7 @@ _ if self.needs_recovery => {}
         let cause = match self.controllers_elsewhere {
             false => note(
                 &format!(
-                    "{text}. The managers are simulated, so their controllers run in this command"
+                    "{text}. The managers are simulated, so a command on this computer must run their controllers"
                 ),
                 Kitc::ApplyAndWatch,
             ),
