@@ -308,6 +308,7 @@ const MAX_VALUE_CHARS: usize = 60;
 fn given(parameter: &ParameterSource) -> String {
     let value = match &parameter.value {
         Value::Secret(_) => "(secret)".to_owned(),
+        Value::Null => json(None),
         value => json(Some(value)),
     };
     let cut = value
