@@ -3,7 +3,8 @@
 need_kitc --features aws
 vm=$LAB_HOME/vm
 dir=$(mktemp -d)
-trap '"$vm" stop; rm -rf "$dir"' EXIT
+# The log of the lab says why a machine has ended, and the next start overwrites it.
+trap '[ $? = 0 ] || tail -n 80 "${KIT_VM_DIR:-/var/tmp/kit-vm}/log" || true; "$vm" stop; rm -rf "$dir"' EXIT
 mkdir "$dir/share"
 # Debug information is most of a debug build.
 objcopy --strip-debug "$kitc" "$dir/share/kitc"
