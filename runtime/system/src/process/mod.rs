@@ -19,6 +19,10 @@ pub const MAX_STDERR_BYTES: u64 = 4096;
 /// Maximum size of a file that is read, in bytes. The status of 10,000 members has about 10 MB.
 pub const MAX_FILE_BYTES: u64 = 64 << 20;
 
+/// sudo prints this before each command on a host whose name is not in `/etc/hosts`, and runs the
+/// command all the same.
+const SUDO_WARNING: &str = "sudo: unable to resolve host ";
+
 /// Parts of OpenSSH's errors about a jump host, or about its connection to the host.
 const JUMP_ERRORS: [&str; 5] = [
     "open failed: ",
@@ -127,7 +131,7 @@ pub async fn all_of(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> io::Res
 /// connection is closed, so an earlier line with the reason counts.
 pub fn last_error_line(stderr_text: &str) -> String {
     let mut lines = stderr_text.lines().map(str::trim);
-    let last = lines.rfind(|line| !line.is_empty());
+    let last = lines.rfind(|line| !line.is_empty() && !line.starts_with(SUDO_WARNING));
     let last = last.unwrap_or("ssh ended without an error message");
     let is_reason = |line: &&str| JUMP_ERRORS.iter().any(|error| line.contains(error));
     let is_proxied = last.contains("UNKNOWN port 65535") || last.starts_with("kex_exchange");
@@ -140,4 +144,19 @@ pub fn last_error_line(stderr_text: &str) -> String {
 pub fn is_plain(text: &str, also: &str) -> bool {
     let fits = |one: char| one.is_ascii_alphanumeric() || "-_.".contains(one) || also.contains(one);
     !text.is_empty() && !text.starts_with('-') && text.chars().all(fits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warning_of_sudo_is_not_the_reason_of_a_failure() {
+        let warning = "sudo: unable to resolve host m1: Name or service not known\n";
+        assert_eq!(last_error_line(warning), last_error_line(""));
+        assert_eq!(
+            last_error_line(&format!("disk full\n{warning}")),
+            "disk full"
+        );
+    }
 }
