@@ -825,8 +825,8 @@ mod tests {
         release.send(()).unwrap();
 
         assert_eq!(observe().await, Leadership::Leader);
-        let asked = fake.asked();
-        assert_eq!(asked.iter().filter(|it| *it == "GET /info").count(), 1);
+        let requests = fake.asked();
+        assert_eq!(requests.iter().filter(|it| *it == "GET /info").count(), 1);
     }
 
     #[tokio::test(start_paused = true)]
