@@ -378,7 +378,7 @@ const INFO_STAYS_OPEN: Duration = Duration::from_secs(50);
 ///
 /// Only `docker info` has it. Docker starts three processes for each such request, and finishes it
 /// even if the client has gone. With two of them a second, managers that had been overloaded once
-/// stayed so, and had no leader for 13 minutes (20.10 on user-mode Linux).
+/// stayed so, and elected a leader only without their controllers (20.10 on user-mode Linux).
 #[derive(Debug, Default)]
 struct OwnNode {
     id: parking_lot::Mutex<Option<String>>,
