@@ -73,7 +73,8 @@ impl Backup {
                 .await;
         }
         let mut recipients = self.recipient;
-        if recipients.is_empty() {
+        // No key helps a simulated cluster. `take_backup` refuses it.
+        if recipients.is_empty() && !operator.is_simulated() {
             let schedule = operator.committed_spec().await?.backup.clone();
             recipients = schedule
                 .filter(|it| !it.recipients.is_empty())

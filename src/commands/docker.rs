@@ -6,6 +6,7 @@ use std::path::Path;
 
 use clap::Args;
 use kit_model::Kitc;
+use kit_operator::Operator;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 
@@ -37,19 +38,25 @@ impl Docker {
     /// Runs `docker`, and keeps the connection to the manager open for it.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.operator(console).await?;
-        if operator.route() == kit_operator::Route::Simulated {
-            let why = "a simulated cluster has no Docker Engine";
-            return Err(Failure::new(codes::NO_LOGIN, why).with_help(format!(
-                "`{}` simulates the services of a stack",
-                Kitc::SimulateStack
-            )));
-        }
+        require_engine(&operator)?;
         let (_connected, socket) = operator.docker_socket().await?;
         run_client(&socket, &self.command).await.map_err(|error| {
             Failure::new(codes::NO_LOGIN, format!("cannot run docker: {error}"))
                 .with_help("install Docker's client on this computer; it needs no Engine")
         })
     }
+}
+
+/// Fails if the cluster is simulated.
+pub(super) fn require_engine(operator: &Operator) -> Result<(), Failure> {
+    if !operator.is_simulated() {
+        return Ok(());
+    }
+    let why = "a simulated cluster has no Docker Engine";
+    Err(Failure::new(codes::NO_LOGIN, why).with_help(format!(
+        "`{}` simulates the services of a stack",
+        Kitc::SimulateStack
+    )))
 }
 
 async fn run_client(socket: &Path, arguments: &[OsString]) -> std::io::Result<Exit> {

@@ -38,6 +38,7 @@ impl Exec {
     /// Replaces this process by the command.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.operator(console).await?.for_display();
+        super::docker::require_engine(&operator)?;
         let view = operator.view(None).await?;
         let (member, container) = operator.find_task(&view, &self.service).await?;
         let access = Access::to(&operator, view, &self.cluster.cluster_args, &member).await?;

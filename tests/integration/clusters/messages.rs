@@ -100,3 +100,17 @@ fn short_name_of_a_member_gets_its_address() {
         );
     }
 }
+
+#[test]
+fn simulated_cluster_refuses_a_command_before_it_asks_for_other_arguments() {
+    let cluster = Cluster::applied();
+    for command in ["exec shop_db -- true", "backup"] {
+        let output = cluster.run(&Vec::from_iter(command.split(' ')));
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{command}: {printed}");
+        assert!(
+            printed.contains("a simulated cluster has no"),
+            "{command}: {printed}"
+        );
+    }
+}
