@@ -32,6 +32,7 @@ const CAUSES: &[(Probe, &str, &str)] = &[
     (Probe::Tasks, "not answer", "Docker or containerd hangs"),
     (Probe::Tasks, Task::HANGS, "Docker waits for a disk, a mount or a registry"),
     (Probe::Tasks, "", "runc or containerd is broken, or the host has reached a limit"),
+    (Probe::Overlay, ", to ", "Docker has lost its route between the two nodes, or their network drops VXLAN"),
     (Probe::Overlay, "", "the network card computes wrong checksums for VXLAN, or a firewall drops it"),
     (Probe::Ports, " is 0", "a file in /etc/sysctl.d, or a network manager, has turned forwarding off"),
     (Probe::Ports, "refused", "the task no longer listens, or a firewall rejects the port"),
@@ -211,5 +212,14 @@ mod tests {
             assert!(found.message.to_string().contains(": odd. Likely cause: "));
             assert!(kit_model::condition_pages().any(|page| page[0] == found.code));
         }
+    }
+
+    #[test]
+    fn network_card_is_not_blamed_for_one_path() {
+        let cause = |why| condition(&"web.a".into(), Probe::Overlay, why, true).message;
+        let one_path = cause("network ingress, to web.b: timed out").advice;
+        assert!(one_path.contains("Docker has lost its route"), "{one_path}");
+        let all_paths = cause("network ingress: timed out").advice;
+        assert!(all_paths.contains("network card"), "{all_paths}");
     }
 }
