@@ -15,10 +15,6 @@ def disk_option(slot, disk):
 
 
 class Uml(VirtualMachine):
-    # To reboot, the kernel runs argv[0] again, while its TAP device is still open. So argv[0] is `false`, and `_wait`
-    # restarts the machine.
-    REBOOT_STATUS = 1
-
     def _spawn(self, **options):
         spec = self.spec
         root = os.path.join(IMAGES, spec.image + ".uml")
@@ -28,6 +24,8 @@ class Uml(VirtualMachine):
                 sh("mount", "--bind", path, root + path)
             os.makedirs(root + "/tmp", exist_ok=True)
             sh("mount", "-t", "tmpfs", "-o", "size=90%", "tmpfs", root + "/tmp")  # memory of the guests
+        # To reboot, the kernel runs argv[0] again, while its TAP device is still open. So argv[0] is `false`, and
+        # `_wait` restarts the machine.
         command = ["/usr/bin/false", "mem=" + self.memory, "root=/dev/ubda1", "ro", "lab.uuid=" + spec.firmware.uuid]
         command += ["uml_dir=" + self.directory, "umid=uml"]
         command += ["ubd0=%s/root,%s/%s.img" % (self.directory, IMAGES, spec.image)]
@@ -68,14 +66,19 @@ class Uml(VirtualMachine):
     def _is_on(self):
         return self._should_run and self.process.poll() is None
 
-    def _systemd_runs(self):
+    def _has_printed(self, text):
+        """True if the console has this text since the start of the process."""
         with open(self.console_path, "rb") as console:
             console.seek(self.boot_offset)
-            return b"systemd[1]" in console.read()
+            return text in console.read()
+
+    def _asks_for_restart(self):
+        # The exit status does not tell: the process can abort after this line.
+        return self._has_printed(b"reboot: Restarting system")
 
     def _plug_slot(self, slot, disk):
         # Disks are added only once systemd runs. A machine that is off gets the disk when it starts.
-        while self._is_on() and not self._systemd_runs():
+        while self._is_on() and not self._has_printed(b"systemd[1]"):
             time.sleep(0.2)
         if self._is_on():
             self._mconsole("config " + disk_option(slot, disk))

@@ -21,8 +21,6 @@ MAX_DISKS = 6  # of one machine, without its root disk
 
 
 class VirtualMachine(Machine):
-    REBOOT_STATUS = None  # exit status that asks for a restart
-
     def __init__(self, host, name, owner):
         super().__init__(host, name, owner)
         self.directory = os.path.join(host.directory, "vm", name)
@@ -45,6 +43,10 @@ class VirtualMachine(Machine):
     @abstractmethod
     def _unplug_slot(self, slot, disk):
         """Removes a disk from the running process."""
+
+    def _asks_for_restart(self):
+        """True if the process has ended because the guest reboots."""
+        return False
 
     @property
     def memory(self):
@@ -90,7 +92,7 @@ class VirtualMachine(Machine):
         with self.lock:
             if not self._should_run or process is not self.process:
                 return
-            if status == self.REBOOT_STATUS:
+            if self._asks_for_restart():
                 log("rebooted:", self.name)
                 self._start()
                 self.owner.on_start()
