@@ -15,6 +15,9 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
+/// Timeout of a download that must not time out, also on a busy machine.
+const TIMEOUT: Duration = Duration::from_mins(1);
+
 #[derive(Clone)]
 enum Reply {
     Text(String),
@@ -238,7 +241,12 @@ impl Directory {
     }
 
     fn locking(&self, authority: &Authority) -> Locking {
-        Locking::for_root(&self.root(), Some(fetcher(authority))).expect("a lock file or none")
+        self.locking_within(TIMEOUT, authority)
+    }
+
+    fn locking_within(&self, time: Duration, authority: &Authority) -> Locking {
+        let fetcher = fetcher(authority, time);
+        Locking::for_root(&self.root(), Some(fetcher)).expect("a lock file or none")
     }
 
     /// Errors when loading the program from the local copies.
@@ -247,9 +255,9 @@ impl Directory {
     }
 }
 
-fn fetcher(authority: &Authority) -> Fetcher {
+fn fetcher(authority: &Authority, time: Duration) -> Fetcher {
     let limits = Limits {
-        time: Duration::from_secs(1),
+        time,
         bytes: 100_000,
     };
     Fetcher::new(Some(authority.pem.as_bytes()), limits).expect("a fetcher")
@@ -263,11 +271,15 @@ fn world() -> (Authority, Server) {
 
 /// The error for a server response.
 fn refused(reply: Reply) -> String {
+    refused_within(TIMEOUT, reply)
+}
+
+fn refused_within(time: Duration, reply: Reply) -> String {
     let (authority, server) = world();
     server.set("/a.kit", reply);
     let directory = Directory::using(&[&server.url("/a.kit")]);
     let mut wrong = directory
-        .lock(directory.locking(&authority))
+        .lock(directory.locking_within(time, &authority))
         .expect_err("it is refused");
     assert_eq!((wrong.len(), directory.lock_text()), (1, None), "{wrong:?}");
     assert!(!directory.0.path().join("kit.modules").exists());
@@ -438,7 +450,7 @@ fn bad_responses_write_no_files() {
 fn slow_servers_time_out() {
     for reply in [Reply::Trickle, Reply::TrickledHead] {
         let began = Instant::now();
-        let slow = refused(reply);
+        let slow = refused_within(Duration::from_secs(1), reply);
         assert!(
             slow.starts_with("KIT1109") && slow.contains("timed out"),
             "{slow}"
