@@ -14,6 +14,7 @@ pub mod codes;
 mod depth;
 mod diagnostic;
 mod diagnostics;
+mod encoding;
 mod format;
 mod keywords;
 mod line_breaks;

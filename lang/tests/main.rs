@@ -1,6 +1,7 @@
 //! Tests of the parser and the formatter, in one program.
 
 mod ast;
+mod encoding;
 mod errors;
 mod format;
 mod limits;
