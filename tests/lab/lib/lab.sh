@@ -14,21 +14,25 @@ say() { printf '%s %s\n' "$(date +%H:%M:%S)" "$*" >&2; }
 die() { say "error: $*"; exit 1; }
 
 # apt_need PROGRAM=PACKAGE... : installs the packages of missing programs.
-apt_need() {
+apt_need() (
   local want=() pair
   for pair; do command -v "${pair%%=*}" >/dev/null || want+=("${pair#*=}"); done
   [ ${#want[@]} -eq 0 ] && return
   [ "$(id -u)" = 0 ] || die "the lab needs root, to install ${want[*]} and to create machines"
   say "apt: ${want[*]}"
+  # Drills may run at the same time, and `apt-get update` waits for no lock.
+  mkdir -p /run/lock
+  exec 9>/run/lock/kit-lab-apt
+  flock 9
   apt-get update -q >/dev/null
   # Prevents packages from starting services.
   local policy=/usr/sbin/policy-rc.d made=
   [ -e $policy ] || { printf '#!/bin/sh\nexit 101\n' >$policy; chmod +x $policy; made=1; }
   local rc=0
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "${want[@]}" >/dev/null || rc=$?
+  DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends -o DPkg::Lock::Timeout=600 "${want[@]}" >/dev/null 9>&- || rc=$?
   [ -z "$made" ] || rm -f $policy
   return $rc
-}
+)
 
 # Prints the first Debian archive in the apt configuration of this host.
 debian_mirror() {
