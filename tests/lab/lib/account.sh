@@ -6,7 +6,8 @@ py() { AWS_ACCESS_KEY_ID=root "$LAB_HOME/apis/ec2/moto" python -c "$@"; }
 ctl() { "$LAB_HOME/hypervisor" ctl "$@" >/dev/null; }
 kit() { as_operator "$kitc" "$@"; }
 diagnose() {
-  tail -n 20 "$dir"/*.log 2>/dev/null | sed 's/^/      /'
+  # The cause may be early in a log: `kitc apply` replaces machines that do not start, and then succeeds.
+  tail -n 200 "$dir"/*.log 2>/dev/null | sed 's/^/      /'
   for id in $(docker ps -q --filter label=kit.lab.instance); do
     echo "      $(docker inspect -f '{{.Name}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$id"):"
     docker exec "$id" sh -c 'tail -n 6 /var/log/cloud-init-output.log; tail -n 12 /var/log/kit-boot.log /var/log/kit.log' 2>/dev/null | sed 's/^/        /' || true
