@@ -241,7 +241,7 @@ async fn traced<T>(name: &str, request: impl Future<Output = CloudResult<T>>) ->
             Err(CloudError::Unknown(why.into()))
         });
     // Users share traces, and an error's message may name their account.
-    tracing::trace!(target: TRACE_TARGET, request = name, duration = ?started.elapsed(), failed = result.is_err());
+    tracing::debug!(target: TRACE_TARGET, request = name, duration = ?started.elapsed(), failed = result.is_err());
     result
 }
 

@@ -287,7 +287,7 @@ impl Client {
         }
         let response = request.send().await.map_err(failed)?;
         let (status, remaining) = (response.status(), self.record_budget(&response));
-        tracing::trace!(target: TRACE_TARGET, request = %format_args!("{method} {path}"), status = status.as_u16(), remaining);
+        tracing::debug!(target: TRACE_TARGET, request = %format_args!("{method} {path}"), status = status.as_u16(), remaining);
         let bytes = response.bytes().await.map_err(failed)?;
         let answer = serde_json::from_slice(&bytes);
         match status {
