@@ -8,6 +8,8 @@ kit() { as_operator "$kitc" "$@"; }
 diagnose() {
   # The cause may be early in a log: `kitc apply` replaces machines that do not start, and then succeeds.
   tail -n 200 "$dir"/*.log 2>/dev/null | sed 's/^/      /'
+  # Only this log says why the lab could not start a machine, such as a network that another drill uses.
+  tail -n 20 "$LAB_DIR/hypervisor/log" | sed 's/^/      /'
   for id in $(docker ps -q --filter label=kit.lab.instance); do
     echo "      $(docker inspect -f '{{.Name}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$id"):"
     docker exec "$id" sh -c 'tail -n 6 /var/log/cloud-init-output.log; tail -n 12 /var/log/kit-boot.log /var/log/kit.log' 2>/dev/null | sed 's/^/        /' || true
