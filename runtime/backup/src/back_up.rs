@@ -138,16 +138,11 @@ impl<'a> Round<'a> {
     }
 
     pub(crate) async fn open(&mut self) -> Result<Store<'a>> {
-        self.ledger
-            .opening
-            .begin(self.order.revision.as_str(), now());
-        let opened = self
-            .member
-            .open(self.repository, !self.sources.is_empty())
-            .await;
-        self.ledger.opening.end(&opened, now());
+        let (revision, has_data) = (&self.order.revision, !self.sources.is_empty());
+        self.ledger.opening.begin(revision.as_str(), now());
+        let opened = self.member.open(self.repository, has_data).await;
+        self.ledger.end_opening(&opened, revision, has_data, now());
         if let Ok(store) = &opened {
-            self.ledger.opened_with = Some(self.order.revision.clone());
             self.ledger.note(&store.catalog);
         }
         self.save()?;

@@ -191,6 +191,24 @@ impl Ledger {
         }
     }
 
+    /// Records the end of an attempt to open the repository. The first backup creates it, so a
+    /// member that has neither data nor backups needs none.
+    pub(crate) fn end_opening<T>(
+        &mut self,
+        opened: &Result<T>,
+        revision: &RevisionId,
+        has_data: bool,
+        now: Timestamp,
+    ) {
+        let is_needed = has_data || !self.newest.is_empty();
+        match opened {
+            Err(error) if is_needed || !matches!(error, Error::NoRepository(_)) => {
+                self.opening.end(opened, now);
+            }
+            _ => (self.opening, self.opened_with) = (Attempts::default(), Some(revision.clone())),
+        }
+    }
+
     pub(crate) fn note(&mut self, catalog: &Catalog) {
         let newest_first = catalog.backups.iter().rev();
         self.newest = newest_first
@@ -289,6 +307,32 @@ mod tests {
         assert!(ledger.is_due("db", "new", DAY, minute(1)));
         ledger.newest[0].summary.taken_at = Timestamp::MAX;
         assert!(ledger.is_due("db", "", DAY, minute(1)));
+    }
+
+    fn reports_failure(
+        newest: Vec<StoredBackup>,
+        has_data: bool,
+        error: fn(String) -> Error,
+    ) -> bool {
+        let mut ledger = Ledger {
+            newest,
+            ..Ledger::default()
+        };
+        let opened: Result<()> = Err(error("shop.workers.w2".to_owned()));
+        ledger.end_opening(&opened, &RevisionId::new("r1"), has_data, minute(0));
+        ledger.facts().failure.is_some()
+    }
+
+    #[test]
+    fn new_member_that_waits_for_data_needs_no_repository() {
+        assert!(!reports_failure(vec![], false, Error::NoRepository));
+        assert!(reports_failure(vec![], false, Error::WrongKey));
+    }
+
+    #[test]
+    fn missing_repository_is_a_failure_with_data_or_earlier_backups() {
+        assert!(reports_failure(vec![], true, Error::NoRepository));
+        assert!(reports_failure(vec![backup(0)], false, Error::NoRepository));
     }
 
     #[test]
