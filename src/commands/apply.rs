@@ -444,7 +444,7 @@ impl Apply {
             }
             return Err(operator.needs_a_manager(&revision.spec).await.into());
         }
-        let planned = match operator {
+        let mut planned = match operator {
             Some(operator) => {
                 with_sizes(
                     operator.plan_apply(revision).await?,
@@ -455,6 +455,9 @@ impl Apply {
             }
             None => DryRun::of_nothing(revision),
         };
+        if let Some(address) = &evicted {
+            planned.describe_eviction(&address.current(&revision.spec.moves));
+        }
         compiled.check_base_revision(&planned)?;
         if self.is_edit && planned.base.is_none() {
             let why = format!("cluster {} was destroyed", planned.cluster);
@@ -504,6 +507,7 @@ impl Apply {
         };
         change.consent = consent;
         if let Some(address) = &change.evicted {
+            let address = address.current(&revision.spec.moves);
             console.warn(&format!("{address} is evicted: its node is removed at once, without a drain, and the workers' join token is rotated"));
         }
         if change.has_changes || change.evicted.is_some() || !change.consent.is_empty() {

@@ -203,6 +203,13 @@ impl DryRun {
         Self::new(new, None, inventory).with_plan(plan, inventory.wording())
     }
 
+    /// Describes the removal of the host with this current address as an eviction.
+    pub fn describe_eviction(&mut self, address: &Address) {
+        for change in self.changes.iter_mut().filter(|it| it.address == *address) {
+            changes::EVICT_HOST.clone_into(&mut change.why);
+        }
+    }
+
     /// Returns the plan for a cluster that does not exist yet.
     #[must_use]
     pub fn of_nothing(new: &Revision) -> Self {

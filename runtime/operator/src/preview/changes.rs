@@ -199,6 +199,9 @@ fn pending_order(
 const REMOVE_HOST: &str =
     "drain its node, remove it from the Swarm and stop Docker; the host and its data are kept";
 
+pub(super) const EVICT_HOST: &str =
+    "evict its node without a drain; Docker and its containers keep running, so turn the host off";
+
 fn is_terminating(machine: &&Machine) -> bool {
     machine.state == MachineState::ShuttingDown
 }
