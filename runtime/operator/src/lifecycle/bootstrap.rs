@@ -313,6 +313,14 @@ impl Operator {
 
 /// Returns the targets of a cluster without a Swarm.
 fn first_targets(spec: &Spec, inventory: &Inventory) -> Vec<TargetProgress> {
+    // Hosts may be nodes of a running Swarm, which a takeover neither initializes nor joins.
+    let [of_first, of_others] = inventory.wording().choose(
+        [
+            "it initializes the Swarm",
+            "it starts, and then joins the Swarm",
+        ],
+        ["waits for Kit's controller"; 2],
+    );
     let target = |address: Address| {
         let is_first = spec.seed().is_some_and(|seed| seed.address == address);
         let machine = inventory.live_machines_of(&address).next();
@@ -322,11 +330,8 @@ fn first_targets(spec: &Spec, inventory: &Inventory) -> Vec<TargetProgress> {
         let is_starting = is_first || machine.is_some();
         let waits_for = match inventory.resource(&address) {
             Some(resource) if resource.ready => None,
-            _ if is_first => Some(work.as_deref().unwrap_or("it initializes the Swarm")),
-            _ if is_starting => Some(
-                work.as_deref()
-                    .unwrap_or("it starts, and then joins the Swarm"),
-            ),
+            _ if is_first => Some(work.as_deref().unwrap_or(of_first)),
+            _ if is_starting => Some(work.as_deref().unwrap_or(of_others)),
             _ if spec.contains(&address) => Some("waits for the first manager"),
             _ => Some("is being created"),
         };
