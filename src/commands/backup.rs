@@ -91,7 +91,7 @@ impl Backup {
             files::display_path(&path),
             backup.bytes.len().div_ceil(1024),
             operator.cluster(),
-            backup.origin.member
+            backup.origin.member.current(&operator.moves().await)
         )?;
         Ok(Exit::Success)
     }
@@ -118,7 +118,7 @@ pub(crate) fn describe(backup: &SwarmBackup) -> String {
         backup.graph.cluster.name,
         timestamp::date_and_second(backup.origin.taken_at),
         RevisionId::new(backup.graph.hash.as_str()).short(),
-        backup.origin.member
+        backup.origin.member.current(&backup.graph.moves())
     );
     printable(&text).to_string()
 }

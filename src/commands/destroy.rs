@@ -64,6 +64,7 @@ impl Destroy {
         console.moves.clone_from(&spec.moves);
         let volumes = BTreeSet::from_iter(self.volumes);
         let planned = operator.plan_destruction(spec, &volumes).await?;
+        let planned = planned.at_current_addresses(&spec.moves);
         write(&operator.title(), &planned, &operator, console)?;
         confirm::confirm_by_name(
             console,

@@ -169,6 +169,7 @@ impl Restore {
             operator.finish_restore(origin, progress).await
         });
         for address in rejoining.await? {
+            let address = address.current(&spec.moves);
             writeln!(console.out(), "{address} joins as a new node")?;
         }
         console.suggestions = cluster.cluster_args.suggestions(name, None);

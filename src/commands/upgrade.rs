@@ -50,6 +50,8 @@ impl Upgrade {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.announced(console).await?;
         let report = operator.report(None).await?;
+        let moves = &*report.moves;
+        console.moves.clone_from(moves);
         // Kit never replaces a host, so workers on hosts would keep their version.
         let managers = members(
             &report,
@@ -77,8 +79,8 @@ impl Upgrade {
         let (mut installations, unreachable) = prepare(&operator, &managers).await?;
         // Otherwise each new controller must prove itself before the next manager gets one.
         if installations.iter().all(|it| it.is_installed) && report.controller_down.is_none() {
-            let members = installations.drain(..).map(|it| it.member).join(", ");
-            writeln!(console.out(), "{members}: {INSTALLED}")?;
+            let mut members = installations.drain(..).map(|it| it.member.current(moves));
+            writeln!(console.out(), "{}: {INSTALLED}", members.join(", "))?;
         }
         for first in installations.iter().unique_by(|it| it.program.sha256()) {
             let same = installations
@@ -90,7 +92,7 @@ impl Upgrade {
                 env!("CARGO_PKG_VERSION"),
                 first.architecture,
                 &first.program.sha256()[..12],
-                same.map(|it| it.member).join(", ")
+                same.map(|it| it.member.current(moves)).join(", ")
             )?;
         }
         confirm::confirm(console, "Continue?", self.yes || installations.is_empty())?;
@@ -99,6 +101,7 @@ impl Upgrade {
             let install = operator.install_kitc(member, &installation.path, sha256);
             let installed = interrupt::or_fail_with_children(install).await?;
             installed.map_err(|why| not_upgraded(member, why))?;
+            let member = member.current(moves);
             match installation.is_installed {
                 true => writeln!(console.out(), "{member}: {INSTALLED}")?,
                 false => writeln!(console.out(), "{member}: upgraded")?,

@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use itertools::Itertools as _;
+use itertools::{Itertools as _, chain};
+use kit_graph::Moves;
 use kit_model::{Address, ClusterUid, Inventory, Kitc, MachineId, SnapshotId, Spec, VolumeId};
 use kit_system::{OperatorError, codes};
 
@@ -45,6 +46,24 @@ pub struct DestroyPlan {
     pub lose_snapshots: BTreeSet<VolumeId>,
     /// Reason why `snapshots` may lack some.
     pub snapshots_unknown: Option<String>,
+}
+
+impl DestroyPlan {
+    /// Returns the plan for people, with the addresses of the file.
+    #[must_use]
+    pub fn at_current_addresses(mut self, moves: &Moves) -> Self {
+        let machines = self.machines.iter_mut().map(|(address, _)| address);
+        let volumes = chain(&mut self.removed, &mut self.kept).map(|(address, _)| address);
+        for address in chain!(machines, volumes, &mut self.resources) {
+            *address = address.current(moves);
+        }
+        self.snapshots = self
+            .snapshots
+            .into_iter()
+            .map(|(address, ids)| (address.current(moves), ids))
+            .collect();
+        self
+    }
 }
 
 impl Operator {
