@@ -97,13 +97,19 @@ pub(super) fn check_maintenance_is_over<'s>(
     })
 }
 
-/// Returns the error of the maintenance that `operation` has ordered.
+/// Returns the error of the maintenance that `operation` has ordered. None if a later commit may
+/// have corrected it: the maintenance is then still due, and runs again with that revision.
 pub(super) fn maintenance_failure<'s>(
     plan: &PlanBuilder<'s>,
     member: &MemberContext<'s>,
     operation: &Operation,
     machine: &Machine,
 ) -> Option<String> {
+    if operation.revision != plan.facts.state.revision
+        && plan.stopped_update(member.group).is_none()
+    {
+        return None;
+    }
     let is_undone = maintenance_of(plan, member, operation).is_some();
     let why = match plan.facts.inventory.maintenance.get(&machine.id) {
         Some(report) if report.failure.is_some() => return report.failure.clone(),
