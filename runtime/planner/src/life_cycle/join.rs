@@ -154,12 +154,13 @@ pub(super) fn finish_operation<'s>(
     if operation.is_update() {
         check_registered(plan, member, machine)?;
         let failure = maintenance_failure(plan, member, operation, machine);
-        if let Some(why) = failure.or(health_failure(facts, member, machine, &operation.revision)?)
-        {
+        let failure = failure.or(health_failure(facts, member, machine, &operation.revision)?);
+        check_tasks_returned(plan, member)?;
+        // Only with the end of the operation, or the next plan would undo a `kitc resume`.
+        if let Some(why) = failure {
             plan.state_mut().fail(address, &why);
             plan.state_mut().stop_update(&member.group.name, address);
         }
-        check_tasks_returned(plan, member)?;
     }
     if facts.state.operations.contains_key(address) {
         plan.end(address);

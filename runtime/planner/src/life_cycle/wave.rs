@@ -609,6 +609,7 @@ fn finish_wave<'s>(
     if remove_ended_nodes(plan, group, is_own)?.is_sent() {
         return Ok(());
     }
+    let mut failure = None;
     for (member, machine) in slots
         .iter()
         .filter_map(|slot| Some((&slot.member, slot.successor?)))
@@ -627,13 +628,17 @@ fn finish_wave<'s>(
         if plan.stopped_update(group).is_none()
             && let Some(why) = health_failure(facts, member, machine, &wave.revision)?
         {
-            plan.state_mut().fail(&member.address, &why);
-            plan.state_mut().stop_update(&group.name, &member.address);
+            failure = Some((&member.address, why));
             break;
         }
     }
     if let Some(slot) = slots.last() {
         check_tasks_returned(plan, &slot.member)?;
+    }
+    // Only with the end of the wave, or the next plan would undo a `kitc resume`.
+    if let Some((address, why)) = failure {
+        plan.state_mut().fail(address, &why);
+        plan.state_mut().stop_update(&group.name, address);
     }
     plan.state_mut().end_wave(&wave.group);
     Ok(())
