@@ -17,7 +17,7 @@ use crate::life_cycle::load_balancer::check_registered;
 use crate::life_cycle::maintenance::{check_maintenance_is_over, maintenance_failure};
 use crate::life_cycle::node_settings::change_node;
 use crate::life_cycle::start::{
-    health_failure, start_condition, start_left, start_timed_out, why_not_joined,
+    start_condition, start_left, start_timed_out, uncorrected_health_failure, why_not_joined,
 };
 use crate::life_cycle::tasks::check_tasks_returned;
 use crate::life_cycle::terminate::replace;
@@ -153,8 +153,8 @@ pub(super) fn finish_operation<'s>(
     }
     if operation.is_update() {
         check_registered(plan, member, machine)?;
-        let failure = maintenance_failure(plan, member, operation, machine);
-        let failure = failure.or(health_failure(facts, member, machine, &operation.revision)?);
+        let unhealthy = uncorrected_health_failure(facts, member, machine, &operation.revision)?;
+        let failure = maintenance_failure(plan, member, operation, machine).or(unhealthy);
         check_tasks_returned(plan, member)?;
         // Only with the end of the operation, or the next plan would undo a `kitc resume`.
         if let Some(why) = failure {

@@ -166,6 +166,19 @@ pub(super) fn health_failure<'s>(
     }
 }
 
+/// Returns the [`health_failure`] that stops the committed update. None for a machine that this
+/// update replaces anyway, because a later commit may have corrected the cause.
+pub(super) fn uncorrected_health_failure<'s>(
+    facts: &'s Facts<'s>,
+    member: &MemberContext<'s>,
+    machine: &Machine,
+    revision: &RevisionId,
+) -> StepResult<Option<String>> {
+    let is_kept = facts.spec.content_of(&member.address) == Some(&machine.ownership.content);
+    let failure = health_failure(facts, member, machine, revision)?;
+    Ok(failure.filter(|_| is_kept || *revision == facts.state.revision))
+}
+
 /// Returns the time that the node of a running machine may be down. A machine of a quorum
 /// recovery has the node of the lost one, which is down while the machine starts.
 pub(super) fn grace<'s>(

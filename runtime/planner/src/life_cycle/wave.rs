@@ -31,7 +31,8 @@ use crate::life_cycle::load_balancer::check_registered;
 use crate::life_cycle::node_settings::change_node;
 use crate::life_cycle::plan_member;
 use crate::life_cycle::start::{
-    health_failure, start_condition, start_left, start_timed_out, why_not_joined,
+    health_failure, start_condition, start_left, start_timed_out, uncorrected_health_failure,
+    why_not_joined,
 };
 use crate::life_cycle::surplus::discard;
 use crate::life_cycle::tasks::{
@@ -626,7 +627,7 @@ fn finish_wave<'s>(
         }
         check_registered(plan, member, machine)?;
         if plan.stopped_update(group).is_none()
-            && let Some(why) = health_failure(facts, member, machine, &wave.revision)?
+            && let Some(why) = uncorrected_health_failure(facts, member, machine, &wave.revision)?
         {
             failure = Some((&member.address, why));
             break;
