@@ -150,8 +150,10 @@ pub(super) fn changes(
     }
     for (address, member) in observed {
         let ids = member.live().map(|machine| &machine.id).join(", ");
+        let is_unreachable = member.live().any(|it| inventory.is_unreachable(&it.id));
         let why = match inventory.volume_of(address) {
             _ if ids.is_empty() => continue,
+            _ if is_unreachable && has_swarm => REMOVE_UNREACHABLE_HOST.to_owned(),
             _ if inventory.self_reported && has_swarm => REMOVE_HOST.to_owned(),
             _ if inventory.self_reported => {
                 "stop Docker; the host and its data are kept".to_owned()
@@ -198,6 +200,9 @@ fn pending_order(
 
 const REMOVE_HOST: &str =
     "drain its node, remove it from the Swarm and stop Docker; the host and its data are kept";
+
+const REMOVE_UNREACHABLE_HOST: &str =
+    "remove its node from the Swarm; Kit cannot log in, so stop Docker there if the host returns";
 
 pub(super) const EVICT_HOST: &str =
     "evict its node without a drain; Docker and its containers keep running, so turn the host off";
