@@ -288,7 +288,7 @@ impl Fault {
     /// Parses the value of the option of `kind`: `leader@60s`, `managers.m1@60s+30s`, `60s+30s`.
     ///
     /// # Errors
-    /// When a part is missing, unexpected or not a time.
+    /// When a part is missing, unexpected or not a time, or the duration is zero.
     pub fn parse(kind: FaultKind, text: &str) -> Result<Self, FaultError> {
         let info = kind.info();
         let error = |why: &str| FaultError {
@@ -317,12 +317,16 @@ impl Fault {
             None => (when, None),
         };
         let time = |text| parse_time(text).map_err(|why| error(&why.to_string()));
+        let (at, duration) = (time(at)?, duration.map_or(Ok(info.usual_duration), time)?);
+        if info.shape.has_duration() && duration.is_zero() {
+            return Err(error("its duration must be longer than 0s"));
+        }
         Ok(Self {
             kind,
             target,
             from,
-            at: time(at)?,
-            duration: duration.map_or(Ok(info.usual_duration), time)?,
+            at,
+            duration,
         })
     }
 
@@ -426,6 +430,7 @@ mod tests {
             (FaultKind::Kill, "m1@60s", "not a member"),
             (FaultKind::Kill, "leader@soon", "not a time"),
             (FaultKind::Kill, "leader@60s+5s", "no duration"),
+            (FaultKind::Cut, "leader@60s+0s", "longer than 0s"),
             (FaultKind::Kill, "leader@400d", "longer than a day"),
             (FaultKind::Throttle, "leader@60s", "whole cluster"),
             (FaultKind::Kill, "@60s", "a member is required"),
