@@ -307,6 +307,12 @@ fn kill_of_a_slot_that_does_not_exist_is_missed() {
 }
 
 #[test]
+fn restore_of_a_slot_is_missed() {
+    let (_, text) = simulate_stack(TWO_SERVICES, &["--restore", "workers.1@5s"]);
+    assert!(text.contains("it has no volume"), "{text}");
+}
+
+#[test]
 fn stack_needs_valid_names_and_ports() {
     for (service, error) in [
         ("'': {}", "the name of a service is \"\""),

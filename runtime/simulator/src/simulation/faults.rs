@@ -119,7 +119,9 @@ impl Simulation {
             self.wanted.contains(target) || self.cloud.live_machines_at(target).next().is_some();
         match kind {
             FaultKind::Kill | FaultKind::Stop if !exists => Some("it has no machine"),
-            FaultKind::LoseVolume if group.members.is_empty() => Some("it has no volume"),
+            FaultKind::LoseVolume | FaultKind::Restore if group.members.is_empty() => {
+                Some("it has no volume")
+            }
             FaultKind::Promote if group.role != Role::Worker => Some("it is no worker"),
             FaultKind::PauseMember if target.slot().is_some() => {
                 Some("only a named member can be paused; --pause pauses the whole cluster")
