@@ -33,13 +33,14 @@ expected_seconds() { # NAME
   echo "${passed_seconds[$1]:-$((minutes * 60))}"
 }
 
-# Sorts lines that begin with a drill's name: first the drills that did not pass on another commit, then those that never ran, then the
+# Sorts lines that begin with a drill's name: first the drills that failed on another commit, then those that never ran, then the
 # others by their last start. A failure on this commit is not first, so that a run in pieces does not repeat it in each piece.
+# Neither is an unfinished drill: if it hangs, no other one would ever run.
 stalest_first() { # COMMIT
   local name rest rank
   while read -r name rest; do
     rank=${last_start[$name]:-1}
-    [[ ${last_result[$name]:-passed} = passed || ${last_commit[$name]} = "$1" ]] || rank=0
+    [[ ${last_result[$name]:-} != FAILED || ${last_commit[$name]} = "$1" ]] || rank=0
     echo "$rank $name $rest"
   done | LC_ALL=C sort --stable --key=1,1 | cut -d' ' -f2-
 }
