@@ -11,6 +11,7 @@ read_results() {
   local name result commit start seconds
   [ -e "$RESULTS" ] || return 0
   while read -r name result commit start seconds _; do
+    [ -n "$name" ] || continue
     last_result[$name]=$result last_commit[$name]=$commit last_start[$name]=$start
     [ "$result" != passed ] || passed_seconds[$name]=$seconds
   done <"$RESULTS"
