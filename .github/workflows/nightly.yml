@@ -48,6 +48,9 @@ jobs:
           path: /var/tmp/kit-lab/drills
           run-id: ${{ needs.record.outputs.run }}
           github-token: ${{ github.token }}
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+        with:
+          init-shell: none
       - run: git config --global safe.directory "$PWD"
       - run: cargo build --locked --features aws
       - run: tests/lab/all --minutes 270
