@@ -13,7 +13,8 @@ download() { # NAME FILE
   if command -v curl >/dev/null; then
     curl -gfsSL --proto-redir =https -o "$2" "$downloads/$1"
   elif command -v wget >/dev/null; then
-    wget -q -O "$2" "$downloads/$1"
+    # With -q, wget would not say why it fails.
+    log=$(wget -O "$2" "$downloads/$1" 2>&1) || { printf '%s\n' "$log" | tail -n 3 >&2; false; }
   else
     fail "install curl or wget first"
   fi || fail "cannot download $downloads/$1"
@@ -31,8 +32,13 @@ main() {
     'Darwin arm64') name=kitc-macos-arm64 ;;
     *) fail "there is no kitc for $(uname -sm): it runs on Linux (amd64, arm64) and macOS (arm64)" ;;
   esac
-  if [ -w /usr/local/bin ]; then directory=${1:-/usr/local/bin}; else directory=${1:-$HOME/.local/bin}; fi
-  case $directory in -*) fail "usage: install.sh [DIRECTORY]" ;; esac
+  command -v sha256sum >/dev/null || command -v shasum >/dev/null || fail "install sha256sum or shasum first"
+  if [ -w /usr/local/bin ]; then directory=${1:-/usr/local/bin}; else directory=${1:-${HOME:+$HOME/.local/bin}}; fi
+  case $directory in
+    '' | -*) fail "usage: install.sh DIRECTORY" ;;
+    /*) ;;
+    *) directory=$PWD/$directory ;;
+  esac
   # In the same directory, so that the rename replaces a former kitc in one step.
   mkdir -p "$directory" && scratch=$(mktemp -d "$directory/.kitc.XXXXXX") || fail "cannot write to $directory"
   trap 'rm -rf "$scratch"' EXIT
@@ -48,7 +54,12 @@ main() {
   version=$("$scratch/kitc" --version) || fail "$name does not run in $directory"
   mv -f "$scratch/kitc" "$directory/"
   echo "installed $version as $directory/kitc"
-  case :$PATH: in *:"$directory":*) ;; *) echo "To use it: export PATH=\"$directory:\$PATH\"" ;; esac
+  first=$(command -v kitc) || first=
+  # shellcheck disable=SC3013  # dash, BusyBox and the sh of macOS have -ef
+  if ! [ "$first" -ef "$directory/kitc" ]; then
+    [ -z "$first" ] || echo "Your shell finds $first first."
+    echo "To use the new kitc: export PATH=\"$directory:\$PATH\""
+  fi
 }
 
 # Last, so that a part of this file does nothing.

@@ -16,6 +16,7 @@ mod emacs;
 mod examples;
 mod files;
 mod formats;
+mod installer;
 mod listen;
 mod logins;
 mod managers;
