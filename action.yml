@@ -38,7 +38,8 @@ runs:
         options=()
         for one in $DENY; do options+=(--deny "$one"); done
         for one in ${POLICY:-}; do options+=(--policy "$one"); done
-        if [[ -z $KITC && $REF =~ ^v[0-9]+\.[0-9]+\.[0-9]+ ]]; then
+        # A branch, too, may have a name such as v1.2.3-fixes.
+        if [[ -z $KITC && $REF = v* ]] && grep -qxF "version = \"${REF#v}\"" "$SOURCE/Cargo.toml"; then
           KIT_DOWNLOADS=$REPOSITORY/releases/download/$REF sh "$SOURCE/.github/install.sh" "$RUNNER_TEMP/kitc/bin" >/dev/null
           KITC="$RUNNER_TEMP/kitc/bin/kitc"
         elif [ -z "$KITC" ]; then
