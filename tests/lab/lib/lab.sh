@@ -13,6 +13,10 @@ case ${1:-} in -h | --help) sed -n '2,/^[^#]/s/^# \{0,1\}//p' "$0"; exit 0 ;; es
 say() { printf '%s %s\n' "$(date +%H:%M:%S)" "$*" >&2; }
 die() { say "error: $*"; exit 1; }
 
+# Otherwise `set -e` would end a drill without a word.
+set -E
+trap '[[ $- != *e* ]] || say "error: a command failed in ${BASH_SOURCE[0]##*/}:$LINENO: $BASH_COMMAND"' ERR
+
 # apt_need PROGRAM=PACKAGE... : installs the packages of missing programs.
 apt_need() (
   local want=() pair
