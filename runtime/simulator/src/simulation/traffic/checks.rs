@@ -43,8 +43,8 @@ pub(super) struct TrafficWatch {
     named: BTreeSet<String>,
     /// True if a fault has falsified the listing for one of those forecasts.
     was_blind: bool,
-    /// The revision before the last commit of another one, and the time of that.
-    former_file: Option<(std::sync::Arc<kit_model::Spec>, Timestamp)>,
+    /// Each former revision, and the time at which another one was committed.
+    former_files: Vec<(std::sync::Arc<kit_model::Spec>, Timestamp)>,
     /// End of the last freeze of a controller that gave orders.
     leader_frozen_until: Option<Timestamp>,
     /// Floating IPs without a node, by each node that could take them, with the start of that.
@@ -83,7 +83,8 @@ impl Simulation {
     /// Records the forecast that the operator sees before the commit of `next`.
     pub(in crate::simulation) fn read_forecast(&mut self, next: &ClusterState) {
         if next.revision != self.wanted.revision {
-            self.traffic.watch.former_file = Some((std::sync::Arc::clone(&self.wanted), self.at));
+            let former = (std::sync::Arc::clone(&self.wanted), self.at);
+            self.traffic.watch.former_files.push(former);
         }
         if self.scheduler.is_empty() {
             return;
@@ -326,11 +327,8 @@ impl Simulation {
         };
         // The order may be older than a commit that has given the group its other nodes back.
         let is_new = |other: &Address| {
-            traffic
-                .watch
-                .former_file
-                .as_ref()
-                .is_some_and(|(spec, until)| *until >= since && !spec.contains(other))
+            let mut files = traffic.watch.former_files.iter();
+            files.any(|(spec, until)| *until >= since && !spec.contains(other))
         };
         // A node that the file has closed may be down for weeks.
         let is_out_of_service = |other: &Address| {
