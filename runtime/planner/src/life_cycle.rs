@@ -54,7 +54,9 @@ use crate::life_cycle::node_settings::evict;
 use crate::life_cycle::reboot::{continue_reboot, repair_node};
 use crate::life_cycle::surplus::remove_surplus;
 use crate::life_cycle::terminate::{end_machine, replace_broken, replace_ending};
-use crate::life_cycle::undo::{finish_step, give_up_after_failures, undo};
+use crate::life_cycle::undo::{
+    finish_step, forget_lifted_restriction, give_up_after_failures, undo,
+};
 use crate::life_cycle::volume::{use_rejoin_order, use_volume_approval};
 use crate::observation::members::NodeHealth;
 use crate::step::StepResult;
@@ -83,6 +85,7 @@ fn next_step<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) -> Step
         }
         .into());
     }
+    forget_lifted_restriction(plan, member)?;
     let operation = plan.operation(address).cloned();
     let operation = operation.as_ref();
     use_volume_approval(plan, member, operation);

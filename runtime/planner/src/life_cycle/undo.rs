@@ -3,7 +3,7 @@
 //! An operation that must wait for long gives back what it holds: its drain, and the managers' turn.
 //! So no two operations wait for each other.
 
-use kit_model::{Address, Availability, Condition, Node, Phase, Role};
+use kit_model::{Address, Availability, Condition, Node, Phase, Role, Spec};
 
 use crate::builder::PlanBuilder;
 use crate::facts::member::{MemberContext, is_former};
@@ -11,6 +11,7 @@ use crate::gate::{Cause, Disruption, Harm};
 use crate::life_cycle::demote::demote_worker;
 use crate::life_cycle::load_balancer::check_registered;
 use crate::life_cycle::reboot::reboot_now;
+use crate::observation::node_settings::NO_TASKS;
 use crate::step::{Progress, Refusal, StepResult};
 
 /// Reacts to the refusal with which the step of a member has ended, and reports it.
@@ -139,10 +140,7 @@ pub(super) fn restore_availability<'s>(
 ) -> StepResult<Progress> {
     let facts = plan.facts;
     // A new node lacks Kit's mark, so it would keep a restriction that the file no longer has.
-    let restricts = |spec: &kit_model::Spec| {
-        spec.group_of(address)
-            .is_some_and(|it| it.availability_of(address) != Availability::Active)
-    };
+    let restricts = |spec: &Spec| restricts(spec, address);
     if let Some(operation) = plan.next_state.operations.get(address)
         && operation
             .availability
@@ -167,6 +165,44 @@ pub(super) fn restore_availability<'s>(
     plan.await_end_of_moves(node)?;
     plan.lift_restriction(address, node, "restore its availability")
         .map(Progress::sent)
+}
+
+/// Lets the next node of a member be active if the file had restricted the former one, and no
+/// longer does. That cannot wait for the next node: another attempt has another revision, and the
+/// former node with Kit's mark may be gone by then.
+pub(super) fn forget_lifted_restriction<'s>(
+    plan: &mut PlanBuilder<'s>,
+    member: &MemberContext<'s>,
+) -> StepResult {
+    let (facts, address) = (plan.facts, &member.address);
+    let Some(operation) = plan.next_state.operations.get(address) else {
+        return Ok(());
+    };
+    let was_restricted = || match &member.observed.nodes[..] {
+        [] => facts
+            .specs
+            .get(&operation.revision)
+            .is_some_and(|spec| restricts(spec, address)),
+        nodes => nodes.iter().any(|node| node.labels.contains_key(NO_TASKS)),
+    };
+    if matches!(
+        operation.phase,
+        Phase::Terminate | Phase::Create | Phase::Join
+    ) && operation
+        .availability
+        .is_some_and(|it| it != Availability::Active)
+        && !restricts(facts.spec, address)
+        && was_restricted()
+    {
+        plan.state_mut().operation(address)?.availability = Some(Availability::Active);
+    }
+    Ok(())
+}
+
+/// True if the file drains or pauses the node of `address`.
+fn restricts(spec: &Spec, address: &Address) -> bool {
+    spec.group_of(address)
+        .is_some_and(|it| it.availability_of(address) != Availability::Active)
 }
 
 /// Ends the operation of a member that has failed too often, and returns that condition.
