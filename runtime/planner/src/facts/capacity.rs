@@ -12,6 +12,7 @@ use crate::facts::Facts;
 use crate::observation::node_settings::has_labels;
 use crate::observation::{grouped, saturating_count};
 use crate::reconcile_state::timers::Timer;
+use crate::repair::check_ip;
 use crate::scheduling::budget::ServiceHealth;
 use crate::scheduling::packing::{Demand, Load, Room, Template, can_pack, can_spread, left_over};
 use crate::step::StepResult;
@@ -27,8 +28,8 @@ pub(crate) enum Prospect {
     Open,
     /// It gets a machine, its operation will open its node, or its node has only just failed.
     Coming,
-    /// Nothing says when it accepts tasks again: a person has closed it, or it has been down for
-    /// long, for any reason.
+    /// Nothing says when it accepts tasks again: a person has closed it, its IP address is in use,
+    /// or it has been down for long, for any reason.
     Held,
     /// Kit creates no further machine for it until an operator resumes it.
     Lost,
@@ -56,6 +57,11 @@ impl<'s> Facts<'s> {
         let failures = state.failures.get(address);
         if failures.is_some_and(|failures| failures.count >= self.policy.max_failures) {
             return Prospect::Lost;
+        }
+        // The machine with its IP address may be the one that waits for this room.
+        let ip = self.spec.members.get(address).and_then(|member| member.ip);
+        if !member.has_machine() && check_ip(ip, self.inventory).is_err() {
+            return Prospect::Held;
         }
         let operation = state.intent(address);
         let gets_machine = match operation {
