@@ -165,10 +165,14 @@ impl Simulation {
         let is_earlier = |event: Timestamp| event + REACTION_TIME < time;
         is_earlier(self.cloud.elected_at())
             && !self.scheduler.had_late_drain_since(time - REACTION_TIME)
-            && self.begun_faults().all(|(fault, _, [start, end])| {
-                is_earlier(end)
-                    || (fault.kind == FaultKind::Load && is_earlier(start) && self.at < end)
-            })
+            && self
+                .begun_faults()
+                .all(|(fault, _, [start, end])| match fault.kind {
+                    FaultKind::Load if self.at < end => is_earlier(start),
+                    // It delays the last boot of its time by its duration.
+                    FaultKind::SlowStart => is_earlier(end + fault.duration),
+                    _ => is_earlier(end),
+                })
     }
 
     fn check_waiting_tasks(&mut self) {
