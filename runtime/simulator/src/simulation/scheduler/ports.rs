@@ -4,6 +4,7 @@ use kit_model::{NodeId, ServiceMode, TaskState};
 use kit_sim::SimNode;
 
 use super::{HostsById, RunningService, Scheduler, SimTask, Simulation, count, is_new_machine};
+use crate::FaultKind;
 
 impl RunningService {
     fn serving_tasks(&self) -> impl Iterator<Item = &SimTask> {
@@ -140,7 +141,7 @@ impl Simulation {
     }
 
     /// True if the service `name` may run on the node of `member`, or has run there. That includes
-    /// a member whose node is gone.
+    /// a member whose node is gone, and a worker that was a manager by hand.
     pub(in crate::simulation) fn may_host(&self, member: &kit_model::Address, name: &str) -> bool {
         let Some(service) = self
             .scheduler
@@ -167,6 +168,9 @@ impl Simulation {
             .sim_nodes()
             .filter(|node| node.address == *member)
             .peekable();
-        !is_ensemble && (nodes.peek().is_none() || nodes.any(fits))
+        let was_promoted = self.faults.iter().enumerate().any(|(index, fault)| {
+            fault.kind == FaultKind::Promote && self.tracker.target_of(index) == Some(member)
+        });
+        !is_ensemble && (nodes.peek().is_none() || nodes.any(fits) || was_promoted)
     }
 }
