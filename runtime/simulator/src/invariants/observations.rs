@@ -70,8 +70,11 @@ pub(super) fn i10(input: &CheckInput<'_>) -> CheckResult {
                 "{address} is created again after an incomplete listing without a terminated machine"
             ));
         }
+        // A complete listing records an absence only for `SimulatedCluster::watched`.
+        let is_watched = !inventory.complete || view.absent_since.contains_key(address);
         // Without strong consistency, two complete listings must lack the machine.
         if !inventory.strong
+            && is_watched
             && input.history.created.contains(address)
             && !view.seen_dead.contains(address)
             && inventory.machines_of(address).next().is_none()
