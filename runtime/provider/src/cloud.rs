@@ -88,7 +88,8 @@ pub trait Cloud: Send + Sync {
     /// has.
     async fn power(&self, machine: &CloudMachine, power: Power) -> CloudResult;
 
-    /// Deletes an object. It must refuse a machine that runs, or with [`Tokens`], shut it down.
+    /// Deletes an object. It must refuse a machine that runs with [`CloudError::not_yet`], or with
+    /// [`Tokens`], shut it down.
     async fn delete(&self, object: Object<'_>) -> CloudResult;
 
     /// Returns the maximum length of a label's value, if the cloud restricts values as Kubernetes

@@ -295,6 +295,11 @@ impl Engine {
             Err(EngineError::Answered(409, message)) if message.contains("already in progress") => {
                 Ok(())
             }
+            // Another process has started it since its shutdown.
+            Err(EngineError::Answered(409, _)) => {
+                let why = format!("container {id} runs again");
+                Err(CloudError::not_yet("MachineState", why))
+            }
             result => Ok(result?),
         }
     }

@@ -9,7 +9,7 @@ use kit_model::{
     Action, Authority, BootDocument, BootInstant, Call, CallId, ErrorClass, Generation, MachineId,
     MachineRequest, MachineState, Outcome, Token, VolumeId, VolumeState,
 };
-use kit_provider::CloudProvider;
+use kit_provider::{Cloud as _, CloudError, CloudProvider, Object, Scope};
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::own_program::KITC;
 
@@ -538,6 +538,25 @@ async fn killed_machine_restarts_with_its_volume() {
     let ended = world.list().await;
     assert_eq!(ended.machines, []);
     assert_eq!(ended.volumes[0].state, VolumeState::Available);
+}
+
+/// Another process may start a machine between its shutdown and its deletion.
+#[tokio::test]
+#[ignore = "needs a Docker Engine with the image of the lab"]
+async fn deletion_of_running_machine_can_be_repeated() {
+    let world = engine().await;
+    let request = manager(&world, "managers.m1", 1, 1);
+    assert_eq!(world.call(create(request)).await, Outcome::Done);
+    let (cloud, id) = (
+        cloud_at(&world.host),
+        world.list().await.machines.remove(0).id,
+    );
+    let machines = cloud.machines(Scope::Machine(&id)).await.unwrap();
+    let result = cloud.delete(Object::Machine(&machines[0])).await;
+    assert!(
+        matches!(&result, Err(CloudError::Refused(error)) if error.class == ErrorClass::NotYet),
+        "{result:?}"
+    );
 }
 
 #[tokio::test]

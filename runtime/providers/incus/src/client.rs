@@ -200,6 +200,8 @@ fn refusal(status: u16, message: String) -> CloudError {
         404 => return CloudError::NotFound(message),
         429 | 503 => (ErrorClass::Throttled, "Unavailable"),
         401 | 403 => (ErrorClass::Fatal, "NotAuthorized"),
+        // Another process has started it between its shutdown and its deletion.
+        _ if lower_case == "instance is running" => (ErrorClass::NotYet, "MachineState"),
         _ if has(&[
             "is busy",
             "is locked",
@@ -278,6 +280,7 @@ mod tests {
                 "Instance is busy running a stop operation",
                 ErrorClass::NotYet,
             ),
+            ("Instance is running", ErrorClass::NotYet),
             ("write: no space left on device", ErrorClass::Capacity),
             ("Instance is protected", ErrorClass::Fatal),
         ];
