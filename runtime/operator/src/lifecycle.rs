@@ -7,5 +7,6 @@ mod first_manager;
 pub(crate) mod kept_volumes;
 mod outage;
 mod resources;
+mod restarts;
 mod swarm_options;
 mod teardown;

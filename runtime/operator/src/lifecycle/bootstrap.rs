@@ -18,6 +18,7 @@ use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, private_dire
 use tokio::time::Instant;
 
 use super::first_manager::FirstManager;
+use super::restarts::Restarts;
 use crate::driver::Driver;
 use crate::driver::boots::LOGIN_HELP;
 use crate::follow::targets_of;
@@ -69,7 +70,7 @@ impl Operator {
         // The other managers get `kitc` from the first one, and report to it.
         let first_manager = spec.managers().get(..1).unwrap_or_default();
         let (mut boot_error, mut next_boot_check) = (None, Instant::now() + BOOT_CHECK_EVERY);
-        let mut first = FirstManager::default();
+        let (mut first, mut restarts) = (FirstManager::default(), Restarts::default());
         loop {
             match driver.list().await {
                 // Checked before each request: once the Swarm is initialized, the operator creates
@@ -97,10 +98,14 @@ impl Operator {
                         self.prepare_first_manager(&seed.address, revision).await?;
                         key = Some(self.creation_key()?);
                     }
-                    let plan = driver.plan_bootstrap(
+                    let mut plan = driver.plan_bootstrap(
                         &inventory,
                         key.as_ref().filter(|_| !names_other_program(spec)),
                     );
+                    let now = Instant::now();
+                    restarts.observe(&inventory, now);
+                    plan.steps
+                        .retain(|step| !restarts.is_too_early(&step.action, now));
                     if let Some(seed) = spec.seed() {
                         first.check(
                             (&seed.address, &seed.content),
