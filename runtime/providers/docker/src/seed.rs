@@ -33,8 +33,13 @@ pub(crate) const SECRETS: &str = "/var/lib/kit/secrets.json";
 pub const USER_DATA: &str = "/var/lib/cloud/seed/user-data";
 
 /// User data of all machines. Everything that differs is in the boot document.
+///
+/// Two processes may create the same machine. When the faster one starts it, the other one may
+/// still be copying `kitc`, and Linux runs no file that is open for writing.
 const SCRIPT: &str = "#!/bin/sh
 # Written by Kit. /var/lib/kit/boot.json has the configuration of this machine.
+tries=60
+until kitc --version >/dev/null 2>&1 || [ $((tries -= 1)) = 0 ]; do sleep 1; done
 exec kitc boot /var/lib/kit/boot.json
 ";
 
@@ -140,6 +145,20 @@ mod tests {
         let pieces: Vec<io::Result<Vec<u8>>> =
             archive(boot, seed_files).await.unwrap().collect().await;
         pieces.into_iter().flat_map(Result::unwrap).collect()
+    }
+
+    #[test]
+    fn user_data_waits_until_kitc_can_run() {
+        let directory = tempfile::tempdir().unwrap();
+        let copy_ends = r#"sleep() { printf '#!/bin/sh\necho "$@"' >kitc; /bin/chmod +x kitc; }"#;
+        let output = std::process::Command::new("/bin/sh")
+            .args(["-c", &format!("{copy_ends}\n{SCRIPT}")])
+            .current_dir(&directory)
+            .env("PATH", directory.path())
+            .output()
+            .unwrap();
+        let arguments = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(arguments, "boot /var/lib/kit/boot.json\n");
     }
 
     #[tokio::test]
