@@ -225,7 +225,12 @@ impl<'a> Capacity<'a> {
                 .then(|| self.room_on(node).like_new(template, address.clone()))
         };
         let room = |node| once_labelled(node).unwrap_or_else(|| self.room_on(node));
-        let mut rooms = Vec::from_iter(self.open_nodes().map(room));
+        // A demoted manager takes the tasks of a worker only until it gets its vote back.
+        let keeps_role = |node: &&Node| {
+            let mut address = node.address.iter();
+            node.may_vote() || address.all(|it| !facts.spec.managers().contains(it))
+        };
+        let mut rooms = Vec::from_iter(self.open_nodes().filter(keeps_role).map(room));
         for template in self.templates.values() {
             let mut waves = facts
                 .state
