@@ -591,7 +591,8 @@ impl Simulation {
                 Condition::ServiceHarmed(harm) if !is_harmful => Some(ResumeOptions {
                     address: Some(harm.address.clone()),
                     // Another attempt would find no node either.
-                    permission: (harm.shortage.why.as_deref() == Some(NO_SUITABLE_NODE))
+                    permission: (harm.shortage.why.iter())
+                        .any(|why| why.ends_with(NO_SUITABLE_NODE))
                         .then_some(Permission::Outage),
                 }),
                 _ => None,
