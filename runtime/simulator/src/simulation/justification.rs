@@ -1,7 +1,9 @@
 //! Faults that justify each command of the simulated operator (I30). Without this check, the
 //! operator would hide a repair that never starts, or a needless request to discard data.
 
-use kit_model::{Address, BlockedCondition, Condition, MoveObstacle, Role, ServiceHarm, Timestamp};
+use kit_model::{
+    Address, BlockedCondition, ClusterState, Condition, MoveObstacle, Role, ServiceHarm, Timestamp,
+};
 
 use super::Simulation;
 use crate::FaultKind;
@@ -192,6 +194,19 @@ impl Simulation {
             })
     }
 
+    /// True if a fault has hit the controller of `manager`, and its last cluster state has a voter
+    /// that Kit has demoted since. It must take that voter for a part of a quorum that it cannot see.
+    fn has_missed_demotion(&self, manager: &Address, state: &ClusterState) -> bool {
+        let voters = self.cloud.voters();
+        let is_demoted = |member: &Address| {
+            state.intent(member).is_none() && voters.iter().all(|voter| voter.address != *member)
+        };
+        state.voters.members.iter().any(is_demoted)
+            && self.faults.iter().enumerate().any(|(index, fault)| {
+                fault.kind.hits_controller() && self.tracker.target_of(index) == Some(manager)
+            })
+    }
+
     /// True if no controller could have restored the quorum.
     pub(super) fn needs_recovery_by_hand(&self) -> bool {
         let voters = self.cloud.voters();
@@ -209,9 +224,10 @@ impl Simulation {
             // Docker returns the cluster state and the revisions only while the Swarm has a leader.
             !has_given_up
                 && reconciler.has_revision()
-                && reconciler
-                    .cluster_state()
-                    .is_some_and(|state| state.value.paused.is_none())
+                && reconciler.cluster_state().is_some_and(|state| {
+                    state.value.paused.is_none()
+                        && !self.has_missed_demotion(&voter.address, &state.value)
+                })
         };
         let has_foreign_votes = self.faults.iter().any(|fault| {
             fault.kind.loses_state()
