@@ -170,7 +170,11 @@ fn legacy_vrrp(facts: &Facts<'_>) -> BTreeMap<NodeId, bool> {
 /// its port only now, and a new leader has yet to hear from the others.
 fn awaits_next_holder(plan: &PlanBuilder<'_>, node: &Node) -> bool {
     let facts = plan.facts;
-    let Some((ip, address)) = facts.floating_ip_of(node).zip(node.address.as_ref()) else {
+    let Some(address) = &node.address else {
+        return false;
+    };
+    // After a rename, the holder is in a group that the revision removes.
+    let Some(ip) = facts.group_or_removed(address.group()).floating_ip() else {
         return false;
     };
     // The gate waits for `report_timeout` longer than the delay, and the node needs a part of that.
