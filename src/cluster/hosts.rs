@@ -8,7 +8,7 @@ use std::sync::Arc;
 use kit_model::{Address, Inventory, Kitc, Machine, MachineId, MachineState, Spec};
 use kit_operator::{ClusterView, Operator, Route};
 use kit_provider::Shell;
-use kit_system::codes::PROVIDER_SILENT;
+use kit_system::codes::PROVIDER_FAILED;
 use kit_system::ssh::SshLogin;
 use kit_system::{OperatorError, ResultExt as _};
 
@@ -113,9 +113,9 @@ impl Hosts {
             _ => only.map(Address::new),
         };
         let only = only.as_ref().map(Address::as_str);
-        let inventory = view.inventory.with_code(PROVIDER_SILENT)?;
+        let inventory = view.inventory.with_code(PROVIDER_FAILED)?;
         let mut shells = match operator.machines() {
-            Some(machines) => machines.shells().await.with_code(PROVIDER_SILENT)?,
+            Some(machines) => machines.shells().await.with_code(PROVIDER_FAILED)?,
             None => Default::default(),
         };
         let has_login = |it: &Machine| operator.login(&it.ownership.address).is_some();

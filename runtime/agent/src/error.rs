@@ -45,7 +45,7 @@ impl ErrorKind {
             Self::NotAManager => codes::NOT_A_MANAGER,
             Self::NoManagerAnswers => codes::NO_MANAGER_ANSWERS,
             Self::ProviderNotServed => codes::PROVIDER_NOT_SERVED,
-            Self::ProviderSilent => codes::PROVIDER_SILENT,
+            Self::ProviderSilent => codes::PROVIDER_FAILED,
             Self::BackupFailed => codes::BACKUP_FAILED,
             Self::BadBackup => codes::BAD_BACKUP,
             Self::File => codes::STATE_UNREADABLE,

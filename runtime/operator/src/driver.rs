@@ -260,7 +260,7 @@ impl<'a> Driver<'a> {
                 step.address,
                 step.action.verb_in(operator.wording())
             );
-            let refusal = OperatorError::caused_by(codes::PROVIDER_SILENT, what, error.clone());
+            let refusal = OperatorError::caused_by(codes::PROVIDER_FAILED, what, error.clone());
             return Err(operator.with_remedy(refusal, &error.code));
         }
         Ok(request)

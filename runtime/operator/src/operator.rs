@@ -214,7 +214,7 @@ impl Operator {
     ) -> Result<T> {
         self.within_time_limit(question).await.map_err(|error| {
             self.with_remedy(
-                OperatorError::from_source(codes::PROVIDER_SILENT, error.clone()),
+                OperatorError::from_source(codes::PROVIDER_FAILED, error.clone()),
                 &error.code,
             )
         })

@@ -26,7 +26,7 @@ codes! {
     NO_CLUSTER = "KIT8001", "no cluster found";
     MANY_CLUSTERS = "KIT8002", "several clusters found";
     PROVIDER_NOT_SERVED = "KIT8003", "provider not supported";
-    PROVIDER_SILENT = "KIT8004", "the provider did not answer";
+    PROVIDER_FAILED = "KIT8004", "a request to the provider failed";
     NO_MANAGER_ANSWERS = "KIT8005", "no manager answers";
     BASE_MOVED = "KIT8006", "the committed revision changed";
     CHANGE_REFUSED = "KIT8007", "the change was refused";

@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use kit_plugin::conformance::Suite;
 use kit_provider::Revision;
-use kit_system::codes::{CANNOT_APPLY, PROVIDER_NOT_SERVED, PROVIDER_SILENT};
+use kit_system::codes::{CANNOT_APPLY, PROVIDER_FAILED, PROVIDER_NOT_SERVED};
 
 use crate::data_sources::DataSourceResolver;
 use crate::input::Input;
@@ -66,7 +66,7 @@ fn suite(input: &Input, console: &mut Console) -> Result<Suite, Failure> {
 async fn clean(suite: &Suite) -> Result<(), Failure> {
     suite.clean().await.map_err(|error| {
         let why = format!("cannot list and delete the objects of the tests: {error}");
-        Failure::new(PROVIDER_SILENT, why)
+        Failure::new(PROVIDER_FAILED, why)
             .with_help("correct the plugin, and run this command again: it deletes them first")
     })
 }

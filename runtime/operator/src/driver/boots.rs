@@ -83,7 +83,7 @@ impl<'a> Driver<'a> {
             let Err(problem) = self.watch_boot(inventory, machine).await else {
                 continue;
             };
-            let patience = if problem.code == codes::PROVIDER_SILENT {
+            let patience = if problem.code == codes::PROVIDER_FAILED {
                 BLIND_PATIENCE
             } else {
                 PATIENCE
@@ -178,7 +178,7 @@ impl<'a> Driver<'a> {
                 Err(error) if error.is_permanent => {
                     let what = format!("cannot watch the boot of {address}");
                     let blind =
-                        OperatorError::caused_by(codes::PROVIDER_SILENT, what, error.clone());
+                        OperatorError::caused_by(codes::PROVIDER_FAILED, what, error.clone());
                     Err(self.operator.with_remedy(blind, &error.code))
                 }
                 Err(_) => Ok(ConsoleLog::default()),
@@ -203,7 +203,7 @@ impl<'a> Driver<'a> {
                     self.boots.problem_since.remove(id);
                 }
                 let what = format!("cannot log in to {address} yet");
-                Err(OperatorError::caused_by(codes::PROVIDER_SILENT, what, why)
+                Err(OperatorError::caused_by(codes::PROVIDER_FAILED, what, why)
                     .with_help(LOGIN_HELP))
             }
         }

@@ -37,7 +37,7 @@ impl Operator {
                 );
                 if let Some(remedy) = self.provider().remedy(&reason.code) {
                     return Err(
-                        OperatorError::new(codes::PROVIDER_SILENT, message).with_help(remedy)
+                        OperatorError::new(codes::PROVIDER_FAILED, message).with_help(remedy)
                     );
                 }
                 progress.step(&message);

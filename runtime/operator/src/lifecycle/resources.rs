@@ -186,7 +186,7 @@ impl Operator {
                     "resources are not ready after {} s: {waits_for}",
                     TIME_LIMIT.as_secs()
                 );
-                return Err(OperatorError::new(codes::PROVIDER_SILENT, why)
+                return Err(OperatorError::new(codes::PROVIDER_FAILED, why)
                     .with_help("nothing was committed; run the same command again to continue"));
             }
         }

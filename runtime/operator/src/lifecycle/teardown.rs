@@ -69,7 +69,7 @@ impl Driver<'_> {
                     "the provider refuses to destroy a part of {}",
                     self.operator.cluster()
                 );
-                return Err(OperatorError::new(codes::PROVIDER_SILENT, why)
+                return Err(OperatorError::new(codes::PROVIDER_FAILED, why)
                     .with_causes(permanent)
                     .with_help(CONTINUE));
             }
@@ -200,7 +200,7 @@ impl Driver<'_> {
                 if error.is_permanent || volume.holder().is_none() || !poller.wait().await {
                     let what = format!("the deletion of volume {} is not confirmed", volume.id);
                     return Err(
-                        OperatorError::caused_by(codes::PROVIDER_SILENT, what, error).with_help(
+                        OperatorError::caused_by(codes::PROVIDER_FAILED, what, error).with_help(
                             format!("`{}` shows which volumes still exist", Kitc::StatusOfAll),
                         ),
                     );

@@ -83,7 +83,7 @@ impl ClusterView {
         self.inventory
             .as_ref()
             .map_err(Clone::clone)
-            .with_code(codes::PROVIDER_SILENT)
+            .with_code(codes::PROVIDER_FAILED)
     }
 
     /// Returns the Swarm for a command that cannot continue without it.

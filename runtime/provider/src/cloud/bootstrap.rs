@@ -105,7 +105,7 @@ impl Bootstrap for CloudProvider {
             .cloud
             .finish_claim(&revision.spec, self.secrets())
             .await;
-        finished.context(codes::PROVIDER_SILENT, "cannot set up the managers' role")
+        finished.context(codes::PROVIDER_FAILED, "cannot set up the managers' role")
     }
 
     fn check_size(&self, seed: &MachineRequest, revision: &[u8]) -> Result<(), UserDataError> {

@@ -32,7 +32,7 @@ impl Engine {
             .collect();
         for image in images {
             let boot_method = self.boot_method(image).await;
-            if boot_method.with_code(codes::PROVIDER_SILENT)?.is_some() {
+            if boot_method.with_code(codes::PROVIDER_FAILED)?.is_some() {
                 continue;
             }
             step(&format!("pulling image {image}"));

@@ -206,7 +206,7 @@ impl Cloud for Project {
     async fn prepare(&self, spec: &Spec, step: StepLog<'_>) -> Result<(), OperatorError> {
         let deleted = self.delete_misplaced_volumes(spec, step).await;
         deleted.context(
-            codes::PROVIDER_SILENT,
+            codes::PROVIDER_FAILED,
             "cannot check the locations of the volumes",
         )
     }
