@@ -29,6 +29,7 @@ pub(super) use self::restores::RestoreProgress;
 use super::damage::Damage;
 use super::{Simulation, Task};
 use crate::SimulatedCluster;
+use crate::fault::FaultKind;
 use crate::invariants::{Breach, CheckResult, breach};
 use crate::stack::{ServiceOutage, StackService};
 
@@ -539,7 +540,12 @@ impl Simulation {
                 self.scheduler.disturbed_at = Some(at);
             }
         }
-        let is_late = self.scheduler.had_late_drain_since(at - MAX_UNNOTICED);
+        // A drain that arrives within its lease may still be older than the services.
+        let is_late = self.scheduler.had_late_drain_since(at - MAX_UNNOTICED)
+            || self.damage.had(
+                &[FaultKind::Deploy, FaultKind::DeployData],
+                at - self.policy.lease_duration,
+            );
         let is_loaded = self
             .scheduler
             .load_changed_at
