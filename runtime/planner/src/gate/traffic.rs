@@ -9,6 +9,7 @@ use kit_model::{
 
 use crate::facts::member::MemberContext;
 use crate::gate::{Disruption, Gate, Harm};
+use crate::observation::node_settings::wanted_availability;
 use crate::reconcile_state::timers::Timer;
 use crate::scheduling::budget::ServiceHealth;
 use crate::step::{StepResult, Verdict, refuse, wait_until};
@@ -66,9 +67,15 @@ impl<'s> Gate<'_, 's> {
                     && decisions.operation(address).is_some_and(|it| {
                         !it.pending_termination.is_empty() && other.generation < Some(it.generation)
                     });
+                // A node that is down keeps the availability of a former revision.
+                let reopens = !other.is_ready()
+                    && facts.spec.group_of(address).is_some_and(|group| {
+                        wanted_availability(group, address, other) == Some(Availability::Active)
+                    });
                 !awaits_outage
                     && facts.spec.contains(address)
                     && (other.availability == Availability::Active
+                        || reopens
                         || former != Availability::Active
                         || decisions.operation(address).is_some())
             })
