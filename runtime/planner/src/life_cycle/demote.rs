@@ -14,16 +14,15 @@ use crate::step::{Progress, Refusal, StepResult, wait_until};
 
 /// Records the managers with a vote, and ends the turn of one without an operation.
 pub(crate) fn record_voters(plan: &mut PlanBuilder<'_>) {
-    let facts = plan.facts;
-    let voters = || {
-        facts
-            .swarm
-            .nodes
-            .iter()
-            .filter(|node| node.manager.is_some())
-            .map(|node| node.address.as_ref())
+    let (facts, state) = (plan.facts, &*plan.next_state);
+    // A node that was just promoted may still join the voters before its demotion arrives.
+    let awaits_demotion = |node: &Node| {
+        let operation = node.address.as_ref().and_then(|own| state.intent(own));
+        node.may_vote() && operation.is_some_and(|it| it.phase == Phase::Demote)
     };
-    let state = &*plan.next_state;
+    let nodes = facts.swarm.nodes.iter();
+    let voters = nodes.filter(|node| node.manager.is_some() || awaits_demotion(node));
+    let voters = Vec::from_iter(voters.map(|node| node.address.as_ref()));
     let has_turn = state
         .voters
         .turn
@@ -32,11 +31,14 @@ pub(crate) fn record_voters(plan: &mut PlanBuilder<'_>) {
     let record = &mut plan.state_mut().voters;
     record.turn.take_if(|_| !has_turn);
     // A voter that the listing does not identify may be any of them.
-    record
-        .members
-        .retain(|member| voters().any(|voter| voter.is_none_or(|voter| voter == member)));
+    record.members.retain(|member| {
+        voters
+            .iter()
+            .any(|voter| voter.is_none_or(|voter| voter == member))
+    });
     record.members.extend(
-        voters()
+        voters
+            .into_iter()
             .flatten()
             .filter(|address| facts.is_manager(address))
             .cloned(),
