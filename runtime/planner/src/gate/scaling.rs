@@ -9,6 +9,7 @@ use kit_model::{
 
 use crate::facts::Facts;
 use crate::gate::{Cause, Disruption, Gate};
+use crate::observation::node_settings::has_labels;
 use crate::observation::saturating_count;
 use crate::scheduling::packing::can_spread;
 use crate::scheduling::placement::unmet_on_new_node;
@@ -95,6 +96,12 @@ impl<'s> Gate<'_, 's> {
         });
         let mut changing = state.operations.keys().chain(removed);
         wait_for(changing.find(|address| address.group() == group.name))?;
+        // Other labels change which nodes can take the tasks.
+        let awaits_labels = |address: &Address| {
+            let mut nodes = facts.observed.member(address).nodes.iter();
+            nodes.any(|node| node.is_ready() && !has_labels(group.labels_of(address), node))
+        };
+        wait_for(group.addresses().find(awaits_labels).as_ref())?;
         let batch = state.batches.iter().find(|batch| batch.group == group.name);
         wait_for(batch.map(|_| Address::from(group.name.as_str())).as_ref())?;
         let allowed = group.max_unavailable.of(group.count);
