@@ -96,6 +96,7 @@ impl Simulation {
             Condition::ServiceHarmed(harm) => {
                 let mut hit = self.damage.hit_since(Timestamp::ZERO);
                 hit.any(|member| self.may_host(member, &harm.shortage.service))
+                    || self.had_host_without_ip(&harm.shortage.service)
                     || self.may_have_failed(&harm.address)
             }
             Condition::StateFull { .. } => self.has_fault(FaultKind::FailWorkers),
@@ -141,6 +142,15 @@ impl Simulation {
             Timestamp::ZERO,
         ) || self.damage.hit_since(Timestamp::ZERO).any(explains)
             || self.has_short_start_timeout()
+    }
+
+    /// True if a fault has taken the IP address of a member that the service may run on.
+    fn had_host_without_ip(&self, service: &str) -> bool {
+        self.faults.iter().enumerate().any(|(index, fault)| {
+            let mut targets = self.tracker.target_of(index).into_iter();
+            fault.kind == FaultKind::UnmanagedResource
+                && targets.any(|member| self.may_host(member, service))
+        })
     }
 
     /// True if the volume with this address was erased, deleted or retired.
