@@ -95,6 +95,10 @@ impl Agent {
     /// Takes the answer of a manager with this revision. Only the leader has a `plan`.
     fn accept(&mut self, spec: &Spec, plan: Option<&TrafficPlan>, at: Timestamp) {
         if let Some(group) = spec.group_of(&self.node.address) {
+            if self.readiness.is_none() && self.order.is_some_and(|(serves, _)| !serves) {
+                // It joined while its group was removed, so its readiness port has never been open.
+                self.in_rotation_until = group.readiness.map(|_| at);
+            }
             let known = self.readiness.and_then(|it| it.floating_ip);
             self.readiness = group.readiness.map(|own| Readiness {
                 floating_ip: plan.map_or(known, |plan| {
