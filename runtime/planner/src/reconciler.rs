@@ -242,7 +242,8 @@ impl Reconciler {
     /// [`Self::idle_until`]. The next one starts at `next`.
     pub fn skip_observations(&mut self, last: BootInstant, next: BootInstant) {
         self.next_observation_at = next;
-        if let Some(reconcile_state) = &mut self.reconcile_state {
+        // The timers outlast a Docker that does not answer, but only a leader's observations count.
+        if let Some(reconcile_state) = self.reconcile_state.as_mut().filter(|_| self.leads) {
             reconcile_state.repeat_observation(last);
         }
     }
