@@ -19,7 +19,7 @@ start_internet() {
   "$tools/app-images" "$dir" "$dir/ca.pem"
 }
 start() { # COMMAND... : runs it on the operator's computer until the drill ends
-  if [ "$platform" = containers ]; then "$@" & background+=($!); else outside "$@" & fi
+  if [ "$platform" = containers ]; then "$@" & background+=($!); else outside "$@" || true & fi
 }
 
 import_images() { # HOST IMAGE...
