@@ -45,6 +45,9 @@ diagnose() {
     { on "$m" tail -n 8 /var/log/cloud-init-output.log; on "$m" tail -n 8 /var/log/kit.log; } 2>/dev/null | sed 's/^/        /'
     docker logs --tail 12 "$(machine "$m")" 2>&1 | sed 's/^/        /'
   done
+  for m in $(docker ps -q --filter "label=kit.uid=${uid:-}"); do
+    docker exec "$m" sh -c 'log=/var/log/cloud-init-output.log; grep -qw booted $log || { hostname; tail -n 8 $log; }' 2>&1 | sed 's/^/      /'
+  done
 }
 LAB_POLL_S=0.1
 
