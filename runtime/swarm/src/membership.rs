@@ -46,6 +46,8 @@ pub enum SwarmMembership {
     },
     /// Joining; Docker's last error.
     Pending(String),
+    /// Its node has stopped with this error. Docker starts it again only if it has been in the Swarm.
+    Failed(String),
     /// Locked: it needs the unlock key.
     Locked,
 }
@@ -80,6 +82,7 @@ impl Engine {
                 (None | Some(LocalNodeState::INACTIVE | LocalNodeState::EMPTY), _) => {
                     SwarmMembership::None
                 }
+                (Some(LocalNodeState::ERROR), None) => SwarmMembership::Failed(error_text),
                 (
                     Some(LocalNodeState::PENDING | LocalNodeState::ERROR | LocalNodeState::ACTIVE),
                     _,
@@ -258,6 +261,16 @@ impl Engine {
             .await
             .map(drop)
     }
+
+    /// Discards the state of a node that is no manager. A join that fails after its 20 s stays
+    /// [`SwarmMembership::Failed`] until then, and Docker refuses another one (26.1.5).
+    ///
+    /// # Errors
+    /// If Docker does not answer, or is in no Swarm.
+    pub async fn leave_swarm(&self) -> Result<(), EngineError> {
+        self.send_request(CALL_TIMEOUT, async |docker| docker.leave_swarm(None).await)
+            .await
+    }
 }
 
 #[cfg(test)]
@@ -281,6 +294,7 @@ mod tests {
             swarm(
                 r#"{"LocalNodeState":"pending","NodeID":"n","Error":"rpc error: code = Unknown desc = why"}"#,
             ),
+            swarm(r#"{"LocalNodeState":"error","NodeID":"","Error":"refused"}"#),
             swarm(r#"{"LocalNodeState":"locked"}"#),
         ]);
         let active = SwarmMembership::Active {
@@ -292,6 +306,7 @@ mod tests {
             SwarmMembership::None,
             active,
             SwarmMembership::Pending("why".to_owned()),
+            SwarmMembership::Failed("refused".to_owned()),
             SwarmMembership::Locked,
         ] {
             assert_eq!(fake.engine.part(QUERY_TIMEOUT).await.unwrap(), expected);

@@ -333,7 +333,16 @@ mod tests {
     }
 
     /// The same with these fields of `docker info`.
-    fn engine_with_info(socket: &Path, mut silent: usize, info: String) {
+    fn engine_with_info(socket: &Path, silent: usize, info: String) {
+        engine_answering(socket, silent, move |_| info.clone());
+    }
+
+    /// The same with the fields that `answer` returns for each request.
+    fn engine_answering(
+        socket: &Path,
+        mut silent: usize,
+        mut answer: impl FnMut(&str) -> String + Send + 'static,
+    ) {
         let listener = UnixListener::bind(socket).unwrap();
         tokio::spawn(async move {
             let mut kept = Vec::new();
@@ -349,6 +358,7 @@ mod tests {
                     kept.push(stream);
                     continue;
                 }
+                let info = answer(&String::from_utf8_lossy(&piece));
                 let body = format!(r#"{{"ApiVersion":"1.52",{info}}}"#);
                 let head =
                     "HTTP/1.1 200 x\r\nContent-Type: application/json\r\nConnection: close\r\n";
@@ -577,6 +587,31 @@ mod tests {
         machine.claim_volume(None).await.unwrap();
         machine.start_engine().await.unwrap();
         assert_eq!(init_system.asked(), ["start"]);
+    }
+
+    #[tokio::test]
+    async fn only_a_worker_gives_up_its_own_failed_join() {
+        for (manager, first_state, leaves) in [
+            (false, "inactive", 1),
+            (true, "inactive", 0),
+            (false, "pending", 0),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let paths = BootPaths::in_directory(directory.path());
+            fs::create_dir(&paths.state).unwrap();
+            let left = Arc::new(Mutex::new(0));
+            let (count, mut states) = (Arc::clone(&left), vec![("error", ""), (first_state, "")]);
+            engine_answering(&paths.socket, 0, move |request| {
+                *count.lock().unwrap() += usize::from(request.contains("/swarm/leave"));
+                let next = states.pop_if(|_| request.contains("/info"));
+                let (state, node) = next.unwrap_or(("active", "n1"));
+                format!(r#""Swarm":{{"LocalNodeState":"{state}","NodeID":"{node}"}}"#)
+            });
+            let mut machine = machine(&paths, &WrittenDown::default());
+            machine.document.manager = manager;
+            machine.come_in(SwarmEntry::Join).await.unwrap();
+            assert_eq!(*left.lock().unwrap(), leaves, "{manager} {first_state}");
+        }
     }
 
     #[tokio::test]

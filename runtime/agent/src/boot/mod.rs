@@ -778,10 +778,12 @@ impl Machine<'_> {
         let begun = Instant::now();
         let mut last_message = String::new();
         let mut reported = None;
+        let mut was_outside = false;
         let node = loop {
             let part = self.part().await?;
+            was_outside |= part == SwarmMembership::None;
             // The managers keep a report for two minutes.
-            if let SwarmMembership::Pending(why) = &part
+            if let SwarmMembership::Pending(why) | SwarmMembership::Failed(why) = &part
                 && !why.is_empty()
                 && expected.is_some()
                 && begun.elapsed() > RETURN_TIMEOUT / 2
@@ -803,6 +805,14 @@ impl Machine<'_> {
                     None => "this machine has no join ticket".to_owned(),
                 },
                 SwarmMembership::Locked => return Err(locked()),
+                // Only the state of this boot's own join goes. A manager may have a vote already.
+                SwarmMembership::Failed(why) if was_outside && !self.document.manager => {
+                    match self.engine.leave_swarm().await {
+                        Ok(()) => format!("the join has failed, and is repeated: {why}"),
+                        Err(error) => format!("Docker cannot give up its failed join: {error}"),
+                    }
+                }
+                SwarmMembership::Failed(why) => format!("Docker cannot join the Swarm: {why}"),
                 SwarmMembership::Pending(why) if why.is_empty() => {
                     "Docker is joining the Swarm".to_owned()
                 }
