@@ -205,7 +205,7 @@ impl Simulation {
     }
 
     /// True if a fault has hit the controller of `manager`, and its last cluster state has a voter
-    /// that Kit has demoted since. It must take that voter for a part of a quorum that it cannot see.
+    /// that Kit has demoted since. That controller still counts the vote, so it sees no lost quorum.
     fn has_missed_demotion(&self, manager: &Address, state: &ClusterState) -> bool {
         let voters = self.cloud.voters();
         let is_demoted = |member: &Address| {
