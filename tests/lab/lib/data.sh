@@ -35,7 +35,7 @@ in_tasks() { # SCRIPT : runs it in each task with data
 write_rows() { rows=$(in_tasks 'echo "$0 $(hostname)" >/data/rows; cat /data/rows'); }
 # Prints the services with a task that does not read its row.
 lost_rows() { comm -23 <(echo "$rows") <(in_tasks 'cat /data/rows 2>/dev/null') | cut -d' ' -f1 | xargs; }
-has_no_pins() { [ -z "$(swarm service ls -q --filter label=kit.pin)" ] && ! swarm node inspect $(swarm node ls -q) | grep -q kit.pin; }
+has_no_pins() { [ -z "$(swarm service ls -q --filter label=kit.pin)" ] && ! swarm node inspect $(swarm node ls -q) | finds kit.pin; }
 
 check_rows() { # STEP [SERVICES] : all services except these must have their rows, and their own placement
   within 120 all_tasks_run || fail "$1: the services do not run: $(swarm stack ps --no-trunc app)"

@@ -26,7 +26,7 @@ machine() { ec2 'print(*[i["id"] for i in machines("running") if i["address"] ==
 nodes() { docker exec "$(machine "$1")" timeout 5 docker node ls --format '{{.ID}} {{.Status}} {{.ManagerStatus}}'; }
 managers() { nodes "$1" | awk '$3 ~ /Leader|Reachable/ { print $1 }' | sort; }
 is_worker() { [ "$(docker exec "$(machine "$1")" docker info --format '{{.Swarm.LocalNodeState}}')" = active ]; }
-ended() { ! ec2 'print(*[i["id"] for i in machines("running")])' | grep -q "$1"; }
+ended() { ! ec2 'print(*[i["id"] for i in machines("running")])' | finds "$1"; }
 has() { # MEMBER MANAGERS NODES : as many managers answer, and at least as many nodes are ready
   local seen
   seen=$(nodes "$1") && [ "$(grep -cE ' Ready (Leader|Reachable)' <<<"$seen")" = "$2" ] && [ "$(grep -c ' Ready' <<<"$seen")" -ge "$3" ]

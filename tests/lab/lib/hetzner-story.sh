@@ -171,7 +171,7 @@ check_secrecy() {
   # Without the routing rules, the packet filter still holds.
   on managers.m1 ip rule del priority 101
   ! on managers.m1 runuser -u daemon -- "${read_user_data[@]}" || fail "the packet filter lets a user read user data"
-  on managers.m1 ip6tables -t mangle -S | grep -c fe80::a9fe:a9fe | grep -qx 2 || fail "the packet filter has no rules for IPv6"
+  on managers.m1 ip6tables -t mangle -S | grep -c fe80::a9fe:a9fe | finds -x 2 || fail "the packet filter has no rules for IPv6"
   on managers.m1 systemctl start kit-hide-user-data
 }
 

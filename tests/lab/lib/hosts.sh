@@ -29,7 +29,7 @@ refuses() { # TEXT COMMAND... : the command must fail with this text
   local text=$1
   shift
   ! "$@" >"$dir/log" 2>&1 </dev/null || fail "$* succeeded"
-  tr -s ' \n' ' ' <"$dir/log" | grep -qF -- "$text" || fail "$* did not say: $text"
+  tr -s ' \n' ' ' <"$dir/log" | finds -F -- "$text" || fail "$* did not say: $text"
 }
 on() { local n=$1; shift; docker exec -i "$name-$n" "$@"; }
 kit() { kitc "$@"; }

@@ -106,6 +106,8 @@ throughout() {
   return 1
 }
 not() { ! "$@"; }
+# Replaces `grep -q` in a pipeline. That exits at the first match, and with `pipefail` the writer's SIGPIPE then turns a match into a failure.
+finds() { grep "$@" >/dev/null; }
 
 now_ms() { date +%s%3N; }
 secs() { awk -v a="$1" -v b="$2" 'BEGIN { printf "%.1f", (b - a) / 1000 }'; }
