@@ -12,7 +12,7 @@ jobs:
     timeout-minutes: 90
     # The tests start Docker Engines and virtual machines of their own.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0

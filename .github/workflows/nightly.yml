@@ -34,7 +34,7 @@ jobs:
       actions: read
       contents: read
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --volume /var/tmp/kit-lab
     steps:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0

@@ -211,12 +211,13 @@ impl Server {
     }
 
     fn tls(issuer: &Issuer<'static, KeyPair>) -> Server {
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("parameters");
         let certificate = params.signed_by(&key, issuer).expect("a certificate");
         let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
-        let config = ServerConfig::builder()
+        let config = ServerConfig::builder_with_provider(kit_system::tls::provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("versions")
             .with_no_client_auth()
             .with_single_cert(vec![certificate.der().clone()], key);
         let config = Arc::new(config.expect("a configuration"));

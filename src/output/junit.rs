@@ -53,7 +53,7 @@ impl Errors {
 
 /// Returns the XML document. It contains no times, so that the same results give the same bytes.
 pub(crate) fn document(cases: &[Case]) -> io::Result<Vec<u8>> {
-    let mut xml = Writer::new_with_indent(Vec::new(), b' ', 2);
+    let mut xml = Writer::new_with_indent(Vec::new(), ' ', 2);
     xml.write_event(Event::Decl(BytesDecl::new("1.0", Some("UTF-8"), None)))?;
     let all = with_counts("testsuites", "kitc test", cases);
     xml.write_event(Event::Start(all.borrow()))?;

@@ -421,22 +421,25 @@ fn kitc_contains_no_conformance_tests_of_swarms() {
     assert!(!reached.contains("kit-swarm-conformance"));
 }
 
+/// Asks for each crate alone: in the workspace, age gives a dependency of sha2 its feature
+/// `getrandom`.
 #[test]
 fn pure_crates_have_pure_dependencies() {
-    let packages = packages();
     for name in PURE {
-        let package = &packages[*name];
-        for impure in IMPURE {
-            assert!(
-                !package.reached.contains(*impure),
-                "{name} depends on {impure}"
-            );
+        let arguments = [
+            "tree",
+            "--locked",
+            "--all-features",
+            "--edges=normal",
+            "--prefix=none",
+            "--package",
+            name,
+        ];
+        let tree = String::from_utf8(answer_of(env!("CARGO"), &arguments)).expect("UTF-8");
+        for reached in tree.lines().filter_map(|line| line.split(' ').next()) {
+            let is_impure = IMPURE.contains(&reached) || reached.starts_with("aws-");
+            assert!(!is_impure, "{name} depends on {reached}");
         }
-        let cloud = package
-            .reached
-            .iter()
-            .find(|reached| reached.starts_with("aws-"));
-        assert_eq!(cloud, None, "{name} depends on a cloud");
     }
 }
 

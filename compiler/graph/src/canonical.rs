@@ -15,7 +15,7 @@ pub const MAX_GRAPH_BYTES: usize = 64 << 20;
 /// Returns the SHA-256 digest as `sha256:` and 64 hexadecimal digits.
 #[must_use]
 pub fn sha256_hex(bytes: &[u8]) -> String {
-    format!("sha256:{:x}", Sha256::digest(bytes))
+    format!("sha256:{}", hex::encode(Sha256::digest(bytes)))
 }
 
 /// A graph without `hash` and `provenance`. The field order must be the same as in [`Graph`].

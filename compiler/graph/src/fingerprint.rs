@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
@@ -46,7 +46,7 @@ impl ClusterKey {
         mac.update(&(name.len() as u64).to_be_bytes());
         mac.update(name.as_bytes());
         mac.update(secret.expose().as_bytes());
-        let mut digits = format!("{:x}", mac.finalize().into_bytes());
+        let mut digits = hex::encode(mac.finalize().into_bytes());
         digits.truncate(2 * FINGERPRINT_BYTES);
         digits
     }

@@ -217,6 +217,7 @@ fn client(
         ))
     };
     // Fails if a provider is already installed, which is then the same one.
+    #[expect(deprecated, reason = "the same provider as that of kit-system")]
     let _ = ring::default_provider().install_default();
     let mut builder = Client::builder()
         .https_only(reach == Reach::Https)

@@ -27,7 +27,11 @@ impl Pin {
     /// Computes the hash of a module.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Pin {
-        Pin(format!("{}{:x}", Self::PREFIX, Sha256::digest(bytes)))
+        Pin(format!(
+            "{}{}",
+            Self::PREFIX,
+            hex::encode(Sha256::digest(bytes))
+        ))
     }
 
     /// Returns the 64 hexadecimal digits.

@@ -59,14 +59,17 @@ struct Server {
 
 impl Server {
     fn new(authority: &Authority, name: &str) -> Server {
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(vec![name.to_owned()]).expect("parameters");
         let certificate = params
             .signed_by(&key, &authority.issuer)
             .expect("a certificate");
         let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
-        let config = ServerConfig::builder()
+        #[expect(deprecated, reason = "the same provider as that of the client")]
+        let provider = rustls::crypto::ring::default_provider();
+        let config = ServerConfig::builder_with_provider(provider.into())
+            .with_safe_default_protocol_versions()
+            .expect("versions")
             .with_no_client_auth()
             .with_single_cert(vec![certificate.der().clone()], key)
             .expect("a configuration");

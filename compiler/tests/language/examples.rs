@@ -73,7 +73,7 @@ fn graphs_match_the_schema() {
         let json = serde_json::from_slice(&bytes).unwrap();
         let errors: Vec<String> = validator
             .iter_errors(&json)
-            .map(|error| format!("{}: {error}", error.instance_path))
+            .map(|error| format!("{}: {error}", error.instance_path()))
             .collect();
         assert!(errors.is_empty(), "{name}: {errors:#?}");
         assert_eq!(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kit_lang::{Diagnostic, Severity};
 use lsp_types::{
     CodeDescription, Diagnostic as LspDiagnostic, DiagnosticRelatedInformation, DiagnosticSeverity,
-    DiagnosticTag, NumberOrString, Url,
+    DiagnosticTag, NumberOrString, Uri,
 };
 
 use crate::pages::Pages;
@@ -18,8 +18,8 @@ const SOURCE: &str = "kitc";
 const UNNECESSARY: [&str; 3] = ["KIT6001", "KIT6002", "KIT6003"];
 
 /// Diagnostics of a document and its modules, grouped by file.
-pub(crate) fn by_file(program: &Program, pages: &Pages) -> BTreeMap<Url, Vec<LspDiagnostic>> {
-    let mut all: BTreeMap<Url, Vec<LspDiagnostic>> = BTreeMap::new();
+pub(crate) fn by_file(program: &Program, pages: &Pages) -> BTreeMap<Uri, Vec<LspDiagnostic>> {
+    let mut all: BTreeMap<Uri, Vec<LspDiagnostic>> = BTreeMap::new();
     if let Some(subject) = program.url() {
         all.entry(subject.clone()).or_default();
     }

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use kit_lang::{Parse, Source, SourceId};
-use lsp_types::{Range, TextDocumentContentChangeEvent, Url};
+use lsp_types::{Range, TextDocumentContentChangeEvent, Uri};
 
 use crate::text::offset;
 
 /// The open documents.
-pub(crate) type Open = BTreeMap<Url, Document>;
+pub(crate) type Open = BTreeMap<Uri, Document>;
 
 /// Finds an open document by its canonical path.
 pub(crate) fn by_path<'a>(open: &'a Open, path: &Path) -> Option<&'a Document> {
@@ -22,7 +22,7 @@ pub(crate) fn by_path<'a>(open: &'a Open, path: &Path) -> Option<&'a Document> {
 #[derive(Clone, Debug)]
 pub(crate) struct Document {
     /// URL as sent by the client.
-    pub(crate) url: Url,
+    pub(crate) url: Uri,
     /// Canonical path; `None` for a document that is not a file.
     pub(crate) path: Option<PathBuf>,
     /// Version number assigned by the client.
@@ -35,7 +35,7 @@ pub(crate) struct Document {
 }
 
 impl Document {
-    pub(crate) fn new(url: Url, path: Option<PathBuf>, text: &str) -> Self {
+    pub(crate) fn new(url: Uri, path: Option<PathBuf>, text: &str) -> Self {
         Self {
             url,
             path,

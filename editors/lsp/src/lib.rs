@@ -35,6 +35,7 @@ mod signature;
 mod state;
 mod symbols;
 mod text;
+mod uri;
 mod view;
 mod workspace;
 

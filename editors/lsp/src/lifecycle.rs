@@ -10,6 +10,7 @@ use crate::queue::Queue;
 use crate::requests::capabilities;
 use crate::server::Server;
 use crate::state::State;
+use crate::uri;
 use crate::workspace::folder_paths;
 
 /// Result of a session.
@@ -35,10 +36,11 @@ pub fn stdio(pages: Pages) -> Ended {
 
 /// Serves one client until it sends `exit` or disconnects.
 pub fn serve(connection: &Connection, pages: Pages) -> Ended {
-    let (id, params) = match connection.initialize_start() {
+    let (id, mut params) = match connection.initialize_start() {
         Ok(begun) => begun,
         Err(error) => return Ended::Abruptly(error.to_string()),
     };
+    uri::escape_all(&mut params);
     // Fall back to the default capabilities if the parameters are invalid.
     let params: InitializeParams = serde_json::from_value(params).unwrap_or_default();
     let answer = serde_json::json!({
@@ -111,12 +113,7 @@ fn takes_snippets(editor: &ClientCapabilities) -> bool {
 fn folders(params: &InitializeParams) -> Vec<PathBuf> {
     let mut all = folder_paths(params.workspace_folders.as_deref().unwrap_or_default());
     if all.is_empty() {
-        all.extend(
-            params
-                .root_uri
-                .as_ref()
-                .and_then(|uri| uri.to_file_path().ok()),
-        );
+        all.extend(params.root_uri.as_ref().and_then(uri::to_path));
     }
     all
 }

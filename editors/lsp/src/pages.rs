@@ -8,7 +8,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kit_lang::{CodeInfo, Source};
-use lsp_types::Url;
+use lsp_types::Uri;
+
+use crate::uri;
 
 /// Writes such files on first use.
 #[derive(Debug, Default)]
@@ -25,14 +27,14 @@ impl Pages {
     }
 
     /// The file of a source, if it is a standard library module such as `std/aws`.
-    pub(crate) fn module(&self, source: &Source) -> Option<Url> {
+    pub(crate) fn module(&self, source: &Source) -> Option<Uri> {
         let module = kit_compiler::stdlib::module(&source.name)
             .filter(|module| module.text == source.text)?;
         self.file(&format!("{}.kit", module.path), module.text)
     }
 
     /// The documentation page of an error code.
-    pub(crate) fn code(&self, code: &str) -> Option<Url> {
+    pub(crate) fn code(&self, code: &str) -> Option<Uri> {
         let info = all_codes().find(|info| info.code.as_str() == code)?;
         self.file(&format!("explain/{code}.md"), info.page)
     }
@@ -49,12 +51,12 @@ impl Pages {
         kit_compiler::stdlib::module(name).map(|module| module.path)
     }
 
-    fn file(&self, name: &str, text: &str) -> Option<Url> {
+    fn file(&self, name: &str, text: &str) -> Option<Uri> {
         let path = self.directory.as_deref()?.join(name);
         if !fs::read(&path).is_ok_and(|found| found == text.as_bytes()) {
             write_read_only(&path, text).ok()?;
         }
-        Url::from_file_path(path).ok()
+        uri::from_path(&path)
     }
 }
 

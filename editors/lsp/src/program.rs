@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use kit_compiler::{Findings, Index, Sources, SymbolId};
 use kit_lang::{Parse, SourceId, Span, SyntaxNode};
 use kit_loader::Joined;
-use lsp_types::{Location, Range, Url};
+use lsp_types::{Location, Range, Uri};
 
 use crate::documents::Open;
 use crate::files::{Stamp, stamp};
@@ -30,7 +30,7 @@ pub(crate) struct Program {
     /// Paths of the sources that are files.
     pub(crate) files: Vec<(SourceId, PathBuf)>,
     /// URLs of the sources that the editor can open.
-    pub(crate) urls: BTreeMap<SourceId, Url>,
+    pub(crate) urls: BTreeMap<SourceId, Uri>,
     /// Versions of all files that were read. The result is outdated if one of them has changed.
     pub(crate) dependencies: BTreeMap<PathBuf, Stamp>,
     /// Syntax trees, parsed on first use.
@@ -39,7 +39,7 @@ pub(crate) struct Program {
 
 impl Program {
     /// The URL of the document.
-    pub(crate) fn url(&self) -> Option<&Url> {
+    pub(crate) fn url(&self) -> Option<&Uri> {
         self.urls.get(&self.subject)
     }
 

@@ -3,11 +3,13 @@
 
 use std::collections::VecDeque;
 
-use lsp_server::{Connection, ErrorCode, Message, RequestId, Response};
+use lsp_server::{Connection, ErrorCode, Message, Notification, Request, RequestId, Response};
 use lsp_types::notification::{
     DidChangeTextDocument, DidCloseTextDocument, DidOpenTextDocument, Notification as _,
 };
 use serde::Deserialize as _;
+
+use crate::uri;
 
 /// Maximum number of queued messages. The client has to wait when the queue is full.
 const MAX_WAITING: usize = 1024;
@@ -54,7 +56,12 @@ impl<'a> Queue<'a> {
     }
 
     /// Queues a message, or answers the waiting request that it cancels.
-    fn take(&mut self, message: Message) {
+    fn take(&mut self, mut message: Message) {
+        if let Message::Request(Request { params, .. })
+        | Message::Notification(Notification { params, .. }) = &mut message
+        {
+            uri::escape_all(params);
+        }
         let params = match message {
             Message::Notification(cancel) if cancel.method == "$/cancelRequest" => cancel.params,
             other => return self.waiting.push_back(other),

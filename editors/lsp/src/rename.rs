@@ -8,7 +8,7 @@ use std::rc::Rc;
 use kit_compiler::SymbolKind;
 use kit_lang::{SourceId, SyntaxKind};
 use lsp_server::ErrorCode;
-use lsp_types::{RenameParams, TextEdit, Url, WorkspaceEdit};
+use lsp_types::{RenameParams, TextEdit, Uri, WorkspaceEdit};
 
 use crate::program::Program;
 use crate::server::{Reply, RequestError};
@@ -29,7 +29,7 @@ pub(crate) fn rename(state: &mut State, params: RenameParams) -> Reply<Workspace
     {
         return refused(why);
     }
-    let mut changes: BTreeMap<Url, Vec<TextEdit>> = BTreeMap::new();
+    let mut changes: BTreeMap<Uri, Vec<TextEdit>> = BTreeMap::new();
     for found in references_to(state, &view, &place) {
         let mut edit = TextEdit::new(found.location.range, new.clone());
         let (start, end) = found.bytes;

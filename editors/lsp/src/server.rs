@@ -11,7 +11,7 @@ use lsp_types::notification::{
 };
 use lsp_types::request::{RegisterCapability, Request as _};
 use lsp_types::{
-    ClientCapabilities, Diagnostic, LogMessageParams, MessageType, PublishDiagnosticsParams, Url,
+    ClientCapabilities, Diagnostic, LogMessageParams, MessageType, PublishDiagnosticsParams, Uri,
 };
 use serde_json::{Value, from_value, json};
 
@@ -31,7 +31,7 @@ pub(crate) struct Server<'a> {
     state: State,
     connection: &'a Connection,
     /// Last published diagnostics of each file.
-    published: BTreeMap<Url, Vec<Diagnostic>>,
+    published: BTreeMap<Uri, Vec<Diagnostic>>,
     /// Patterns of the files whose changes the client reports. None if it cannot watch files.
     watched: Option<BTreeSet<String>>,
 }
@@ -211,7 +211,7 @@ impl<'a> Server<'a> {
     /// Publishes the diagnostics of all open documents and their modules, for files where they
     /// changed.
     pub(crate) fn publish(&mut self) {
-        let mut all: BTreeMap<Url, Vec<Diagnostic>> = BTreeMap::new();
+        let mut all: BTreeMap<Uri, Vec<Diagnostic>> = BTreeMap::new();
         for document in self.state.open.clone().values() {
             let check = AssertUnwindSafe(|| self.state.program(document));
             let Ok(program) = catch_unwind(check) else {
@@ -240,7 +240,7 @@ impl<'a> Server<'a> {
         self.published = all;
     }
 
-    fn send_diagnostics(&self, uri: Url, diagnostics: Vec<Diagnostic>) {
+    fn send_diagnostics(&self, uri: Uri, diagnostics: Vec<Diagnostic>) {
         let version = self.state.open.get(&uri).map(|document| document.version);
         let params = PublishDiagnosticsParams {
             uri,

@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use kit_loader::{Disk, Files as _};
-use lsp_types::Url;
+use lsp_types::Uri;
 
 use crate::documents::{Document, Open, by_path};
 use crate::files::{TrackedFiles, stamp};
 use crate::pages::Pages;
 use crate::program::Program;
+use crate::uri;
 
 /// The state of the server.
 #[derive(Debug, Default)]
@@ -22,7 +23,7 @@ pub(crate) struct State {
     /// The client supports snippets.
     pub(crate) snippets: bool,
     /// Cached analysis results, of open documents and of other files of the workspace.
-    pub(crate) programs: BTreeMap<Url, Rc<Program>>,
+    pub(crate) programs: BTreeMap<Uri, Rc<Program>>,
     /// The last [`Document::stamp`].
     pub(crate) last_stamp: u64,
 }
@@ -48,7 +49,7 @@ impl State {
 
     /// The analysis result of a file that is not open. Repeats the analysis if a file has changed.
     pub(crate) fn closed_program(&mut self, path: &Path) -> Option<Rc<Program>> {
-        let url = Url::from_file_path(path).ok()?;
+        let url = uri::from_path(path)?;
         if let Some(known) = self.cached(&url, 0) {
             return Some(known);
         }
@@ -67,7 +68,7 @@ impl State {
 
     /// Returns a cached result if it is current. Otherwise frees it, to limit the memory for large
     /// files.
-    fn cached(&mut self, url: &Url, stamp: u64) -> Option<Rc<Program>> {
+    fn cached(&mut self, url: &Uri, stamp: u64) -> Option<Rc<Program>> {
         let known = self.programs.get(url)?;
         if known.stamp == stamp && known.is_current(&self.open) {
             return Some(known.clone());
@@ -106,17 +107,17 @@ impl State {
     }
 
     /// The URL of a file. If it is open, the client's own spelling.
-    fn url_of(&self, path: &Path) -> Option<Url> {
+    fn url_of(&self, path: &Path) -> Option<Uri> {
         match by_path(&self.open, path) {
             Some(document) => Some(document.url.clone()),
-            None => Url::from_file_path(path).ok(),
+            None => uri::from_path(path),
         }
     }
 }
 
 /// The canonical path of a file URL, also for a file that is not yet saved.
-pub(crate) fn path_of(url: &Url) -> Option<PathBuf> {
-    let path = url.to_file_path().ok().filter(|_| url.scheme() == "file")?;
+pub(crate) fn path_of(url: &Uri) -> Option<PathBuf> {
+    let path = uri::to_path(url)?;
     let unsaved = || {
         let directory = Disk.identity(path.parent()?).ok()?;
         Some(directory.join(path.file_name()?))

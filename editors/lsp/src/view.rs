@@ -6,7 +6,7 @@ use kit_compiler::{Index, Use};
 use kit_lang::ast::{self, AstNode as _};
 use kit_lang::{SourceId, Span, SyntaxKind, SyntaxNode, SyntaxToken, TextRange, TextSize};
 use lsp_server::ErrorCode;
-use lsp_types::{Range, TextDocumentPositionParams, Url};
+use lsp_types::{Range, TextDocumentPositionParams, Uri};
 
 use crate::documents::Document;
 use crate::program::Program;
@@ -22,9 +22,9 @@ pub(crate) struct View {
 
 impl View {
     /// Analyses an open document, or uses the cached result.
-    pub(crate) fn new(state: &mut State, url: &Url) -> Result<View, RequestError> {
+    pub(crate) fn new(state: &mut State, url: &Uri) -> Result<View, RequestError> {
         let Some(document) = state.open.get(url).cloned() else {
-            let message = format!("{url} is not open");
+            let message = format!("{} is not open", url.as_str());
             return Err(RequestError::new(ErrorCode::InvalidParams, message));
         };
         let program = state.program(&document);

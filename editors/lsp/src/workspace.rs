@@ -4,11 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use lsp_types::{Location, Url, WorkspaceFolder};
+use lsp_types::{Location, Uri, WorkspaceFolder};
 
 use crate::documents::by_path;
 use crate::program::Program;
 use crate::state::State;
+use crate::uri;
 use crate::view::View;
 
 /// Maximum number of files to search.
@@ -23,7 +24,7 @@ const SKIPPED_DIRECTORIES: [&str; 3] = ["target", "node_modules", kit_loader::CO
 /// Location of a declaration, as URL and byte offset. Identifies a symbol across programs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeclarationSite {
-    pub(crate) url: Url,
+    pub(crate) url: Uri,
     pub(crate) start: u32,
     /// The name is valid only in its own file, like the name of a used module.
     pub(crate) only_here: bool,
@@ -125,7 +126,7 @@ pub(crate) fn programs(state: &mut State) -> Vec<Rc<Program>> {
 pub(crate) fn folder_paths(folders: &[WorkspaceFolder]) -> Vec<PathBuf> {
     folders
         .iter()
-        .filter_map(|folder| folder.uri.to_file_path().ok())
+        .filter_map(|folder| uri::to_path(&folder.uri))
         .collect()
 }
 

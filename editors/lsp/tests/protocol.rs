@@ -57,6 +57,18 @@ fn shutdown_and_exit() {
 }
 
 #[test]
+fn uri_may_have_characters_that_rfc_3986_forbids() {
+    let (_kept, real) = directory();
+    let mut client = Client::start(&[], &real.join("pages"));
+    let uri = format!("{}/[a|b] 100%.kit", url(&real));
+    let document = json!({ "uri": uri, "languageId": "kit", "version": 1, "text": "let a = b" });
+    client.notify("textDocument/didOpen", json!({ "textDocument": document }));
+    client.settle();
+    let escaped = format!("{}/%5Ba%7Cb%5D%20100%25.kit", url(&real));
+    assert_eq!(client.diagnostics.keys().collect::<Vec<_>>(), [&escaped]);
+}
+
+#[test]
 fn server_continues_after_invalid_messages() {
     let (_kept, real) = directory();
     let mut client = Client::start(&[&real], &real.join("pages"));
@@ -139,11 +151,11 @@ fn cancelled_request_returns_error() {
     client.notify("$/cancelRequest", json!({ "id": 3 }));
     let cancelled = client.answer(&second);
     assert_eq!(
-        cancelled.error.map(|error| error.code),
+        cancelled.response_result.err().map(|error| error.code),
         Some(lsp_server::ErrorCode::RequestCanceled as i32)
     );
     for answered in [first, third] {
-        assert!(client.answer(&answered).error.is_none());
+        assert!(client.answer(&answered).response_result.is_ok());
     }
     // Cancelling an unknown request has no effect.
     client.notify("$/cancelRequest", json!({ "id": "none" }));

@@ -126,7 +126,10 @@ fn key(node: &SyntaxNode) -> Option<FieldKey> {
             SyntaxKind::IDENT | SyntaxKind::TYPE_IDENT | SyntaxKind::STRING | SyntaxKind::EQ
         )
     };
-    match node.first_child_or_token_by_kind(&begins)? {
+    match node
+        .children_with_tokens()
+        .find(|child| begins(child.kind()))?
+    {
         rowan::NodeOrToken::Node(text) => StringExpr::cast(text).map(FieldKey::String),
         rowan::NodeOrToken::Token(sign) => {
             (sign.kind() != SyntaxKind::EQ).then_some(FieldKey::Name(Name(sign)))

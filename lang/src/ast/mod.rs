@@ -129,12 +129,12 @@ pub(crate) use {ast_enum, ast_nodes};
 
 /// Returns the first child of a type.
 pub(crate) fn child<N: AstNode>(node: &SyntaxNode) -> Option<N> {
-    node.first_child_by_kind(&N::can_cast).and_then(N::cast)
+    node.children().find_map(N::cast)
 }
 
 /// Returns all children of a type.
 pub(crate) fn children<N: AstNode>(node: &SyntaxNode) -> impl Iterator<Item = N> + use<N> {
-    node.children().by_kind(N::can_cast).filter_map(N::cast)
+    node.children().filter_map(N::cast)
 }
 
 /// Returns the children of type `N` in the first child of type `Parent`, such as a block.
@@ -148,11 +148,7 @@ pub(crate) fn children_in<Parent: AstNode, N: AstNode>(
 
 /// Returns a child by its index among the children of its type.
 pub(crate) fn nth_child<N: AstNode>(node: &SyntaxNode, index: usize) -> Option<N> {
-    let mut child = node.first_child_by_kind(&N::can_cast)?;
-    for _ in 0..index {
-        child = child.next_sibling_by_kind(&N::can_cast)?;
-    }
-    N::cast(child)
+    children(node).nth(index)
 }
 
 /// Returns the first direct token of a kind.
@@ -160,13 +156,12 @@ pub(crate) fn token(node: &SyntaxNode, kind: SyntaxKind) -> Option<SyntaxToken> 
     token_of(node, |other| other == kind)
 }
 
-/// Returns the first direct token whose kind matches. `matches` must not accept kinds of nodes.
+/// Returns the first direct token whose kind matches.
 pub(crate) fn token_of(
     node: &SyntaxNode,
     matches: impl std::ops::Fn(SyntaxKind) -> bool,
 ) -> Option<SyntaxToken> {
-    node.first_child_or_token_by_kind(&matches)
-        .and_then(rowan::NodeOrToken::into_token)
+    tokens(node).find(|token| matches(token.kind()))
 }
 
 /// Returns the direct tokens with trivia.
@@ -182,10 +177,7 @@ fn is_name(kind: SyntaxKind) -> bool {
 
 /// Returns the names among the direct tokens.
 pub(crate) fn names(node: &SyntaxNode) -> impl Iterator<Item = Name> + use<> {
-    node.children_with_tokens()
-        .by_kind(is_name)
-        .filter_map(rowan::NodeOrToken::into_token)
-        .map(Name)
+    tokens(node).filter(|token| is_name(token.kind())).map(Name)
 }
 
 /// Returns the first name among the direct tokens.

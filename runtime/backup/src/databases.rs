@@ -6,9 +6,10 @@ use std::io::Read as _;
 use std::path::Path;
 
 use rustix::fs::{Mode, OFlags};
-use walkdir::{DirEntry, WalkDir};
+use walkdir::DirEntry;
 
 use crate::staging::INSIDE_PREFIX;
+use crate::walk;
 
 /// Patterns of file names, each with at most one `*`.
 const NAMES: [(&str, &[&str]); 9] = [
@@ -34,10 +35,7 @@ pub(crate) fn find(path: &Path) -> Option<String> {
             .to_string_lossy()
             .starts_with(INSIDE_PREFIX)
     };
-    let entries = WalkDir::new(path)
-        .into_iter()
-        .filter_entry(is_data)
-        .flatten();
+    let entries = walk(path).into_iter().filter_entry(is_data).flatten();
     let mut files = entries.filter(|entry| entry.file_type().is_file());
     let database = files.find_map(|file| by_name(&file).or_else(|| by_header(&file)))?;
     Some(format!("files of {database}"))

@@ -42,6 +42,12 @@ fn now() -> kit_model::Timestamp {
     kit_system::clock::Clock::now(&kit_system::clock::SystemClock).wall
 }
 
+/// Returns a walk of a service's data. By default, walkdir 3 keeps each level of directories open,
+/// and a service decides how many there are.
+fn walk(path: &std::path::Path) -> walkdir::WalkDir {
+    walkdir::WalkDir::new(path).max_open(32)
+}
+
 /// Runs work on the disk in a thread, so that a stop is still renewed.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,

@@ -12,7 +12,6 @@ pub type Promise<World> = (
 
 /// Returns the tests of [`crate::provider_promises`].
 #[must_use]
-#[expect(clippy::vec_init_then_push, reason = "two macros add to the list")]
 pub fn cloud_promises<World: CloudWorld>() -> Vec<Promise<World>> {
     let mut list: Vec<Promise<World>> = Vec::new();
     crate::provider_promises!(extend_list, list);

@@ -100,8 +100,7 @@ async fn prometheus(server: &str, query: &str) -> Result<String, HookError> {
     let endpoint = format!("{}/api/v1/query", server.trim_end_matches('/'));
     let url = Url::parse_with_params(&endpoint, [("query", query)])
         .map_err(|error| cannot(error.into()))?;
-    // Fails if a provider is already installed, which is then the same one.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    kit_system::tls::install_provider();
     let mut client = Client::builder()
         .no_proxy()
         .redirect(redirect::Policy::none());

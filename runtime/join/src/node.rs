@@ -14,7 +14,6 @@ use kit_model::{
     TransferData, TransferReport,
 };
 use kit_system::tls;
-use rustls::crypto::ring;
 use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
@@ -148,7 +147,7 @@ pub(crate) fn client_verifier(
 ) -> Result<Arc<dyn ClientCertVerifier>, CertificateError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(KnownCas::default().update(certificates)?);
-    let provider = ring::default_provider().into();
+    let provider = kit_system::tls::provider().into();
     let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
     Ok(builder.allow_unauthenticated().build()?)
 }

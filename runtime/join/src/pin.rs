@@ -6,7 +6,6 @@ use kit_model::{CaDigest, SwarmPin};
 use kit_system::tls::ServerPin;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, Error, OtherError, RootCertStore};
 
@@ -54,7 +53,7 @@ impl ServerPin for PinnedManager {
         }
         let verifier = WebPkiServerVerifier::builder_with_provider(
             Arc::new(roots),
-            ring::default_provider().into(),
+            kit_system::tls::provider().into(),
         )
         .build()
         .map_err(untrusted)?;

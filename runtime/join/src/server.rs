@@ -10,7 +10,6 @@ use async_trait::async_trait;
 use kit_system::limiter::{Limiter, Limits, Place, Stage, accept};
 use parking_lot::Mutex;
 use rustls::ServerConfig;
-use rustls::crypto::ring;
 use rustls::server::NoServerSessionStorage;
 use rustls::version::TLS13;
 use serde::Serialize;
@@ -248,7 +247,7 @@ impl Server {
         let NodeCertificate { chain, key } =
             NodeCertificate::in_directory(&self.certificates, &self.cas)?;
         let own = NodeIdentity::from_chain(&chain);
-        let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut config = ServerConfig::builder_with_provider(Arc::new(kit_system::tls::provider()))
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(client_verifier(&self.certificates)?)
             .with_single_cert(chain, key)?;

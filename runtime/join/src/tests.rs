@@ -151,13 +151,11 @@ async fn connect(manager: &Manager) -> tokio_rustls::client::TlsStream<TcpStream
     let root = <rustls::pki_types::CertificateDer<'_> as rustls::pki_types::pem::PemObject>::from_pem_slice(&pem);
     let mut roots = rustls::RootCertStore::empty();
     roots.add(root.unwrap()).unwrap();
-    let config = rustls::ClientConfig::builder_with_provider(Arc::new(
-        rustls::crypto::ring::default_provider(),
-    ))
-    .with_safe_default_protocol_versions()
-    .unwrap()
-    .with_root_certificates(roots)
-    .with_no_client_auth();
+    let config = rustls::ClientConfig::builder_with_provider(Arc::new(kit_system::tls::provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     let stream = TcpStream::connect(manager.at).await.unwrap();
     let name = "swarm-manager".try_into().unwrap();
     tokio_rustls::TlsConnector::from(Arc::new(config))

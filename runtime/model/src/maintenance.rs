@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use jiff::civil::{Date, Time};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
-use jiff::{Span, Zoned};
+use jiff::{Span, ZonedDateTime};
 use kit_graph::Value;
 use serde::{Deserialize, Serialize};
 
@@ -68,7 +68,7 @@ impl MaintenanceWindow {
         let today = i64::try_from(now.as_millis())
             .ok()
             .and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok())
-            .map(|now| Zoned::new(now, self.zone.clone()).date());
+            .map(|now| ZonedDateTime::new(now, self.zone.clone()).date());
         // The clocks may have skipped an hour since a start on the day before yesterday.
         let starts = (-2..=7)
             .filter_map(|days| self.start_on(today?.checked_add(Span::new().days(days)).ok()?));

@@ -113,7 +113,7 @@ impl RepositorySettings {
             directory_name(&member.map_or(cluster.to_owned(), |it| format!("{cluster}.{it}")));
         let lines = [&name, "\n", key.expose(), "\n"];
         let digest = lines.into_iter().fold(Sha256::new(), Sha256::chain_update);
-        let password = SecretText::new(format!("{:x}", digest.finalize()));
+        let password = SecretText::new(hex::encode(digest.finalize()));
         let password = Ok(("RESTIC_PASSWORD".to_owned(), password));
         let fill = |(name, value): (&String, &Value)| {
             let text = text_of(value, secrets).ok_or_else(|| missing(name));

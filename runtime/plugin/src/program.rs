@@ -57,7 +57,7 @@ impl Program {
     /// Returns the program with this text. Its directory is below `plugins`.
     pub fn new(text: impl Into<Arc<str>>, plugins: &Path) -> Self {
         let text = text.into();
-        let sha256 = format!("{:x}", Sha256::digest(text.as_bytes()));
+        let sha256 = hex::encode(Sha256::digest(text.as_bytes()));
         Self {
             directory: plugins.join(&sha256),
             text,

@@ -17,7 +17,6 @@ use kit_graph::{Graph, Secrets, sha256_hex};
 use kit_model::{Address, ClusterUid, Epoch, NodeId, Spec, StoreError, Timestamp};
 use kit_system::PathError;
 use rustls::RootCertStore;
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -176,7 +175,7 @@ fn key_of(certificate: &[u8], key: &[u8]) -> Option<CertifiedKey> {
     CertifiedKey::from_der(
         chain,
         PrivateKeyDer::from_pem_slice(&bare).ok()?,
-        &ring::default_provider(),
+        &kit_system::tls::provider(),
     )
     .ok()
 }
@@ -193,7 +192,7 @@ fn swarm_of(certificate: &[u8], ca: &[u8], taken_at: Timestamp) -> Option<String
     let at = UnixTime::since_unix_epoch(taken_at.since_epoch().max(first).min(last));
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(ca).map_while(Result::ok));
-    let provider = ring::default_provider().into();
+    let provider = kit_system::tls::provider().into();
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
     verifier
         .build()

@@ -248,11 +248,11 @@ impl Engine {
             .iter()
             .map(|manager| SocketAddr::new(*manager, SWARM_PORT).to_string());
         let request = SwarmJoinRequest {
-            listen_addr: Some(LISTEN.to_owned()),
+            listen_addr: LISTEN.to_owned(),
             advertise_addr: Some(addresses.ip.to_string()),
             data_path_addr: addresses.data_path_ip.map(|ip| ip.to_string()),
-            remote_addrs: Some(managers.collect()),
-            join_token: Some(token.expose().to_owned()),
+            remote_addrs: managers.collect(),
+            join_token: token.expose().to_owned(),
         };
         // `docker swarm join --availability` sends this field, which the API's schema lacks.
         let mut request = serde_json::json!(request);

@@ -225,8 +225,8 @@ impl MachineProgram {
                 location: Location::Running(url),
             }));
         }
-        let release = url.zip(option_env!("KIT_RELEASE_SHA256"));
-        Ok(release.map(|(url, sha256)| Self {
+        let sha256 = option_env!("KIT_RELEASE_SHA256");
+        Ok(url.zip(sha256).map(|(url, sha256)| Self {
             sha256: sha256.to_owned(),
             location: Location::Release(url),
         }))

@@ -1,14 +1,30 @@
-//! TLS 1.3 clients that know their server by a pin, and not by its name.
+//! The algorithms of TLS, and TLS 1.3 clients that know their server by a pin, not by its name.
 
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, SignatureScheme};
+
+/// Returns the algorithms of all TLS connections. None of its key exchanges is post-quantum.
+#[must_use]
+#[expect(
+    deprecated,
+    reason = "aws-lc-rs makes kitc larger, and its build longer"
+)]
+pub fn provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
+/// Makes [`provider`] the default of this process, which a client of reqwest needs.
+pub fn install_provider() {
+    // Fails if a provider is already installed, which is then the same one.
+    let _ = provider().install_default();
+}
 
 /// Rule for the certificate of a server. The handshake proves that the server has its key.
 pub trait ServerPin: Debug + Send + Sync + 'static {
@@ -24,7 +40,7 @@ pub trait ServerPin: Debug + Send + Sync + 'static {
 
 /// Returns the settings of a client that accepts only servers that pass `pin`.
 pub fn client(pin: impl ServerPin) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
-    let provider = ring::default_provider();
+    let provider = provider();
     let verifier = Verifier(pin, provider.signature_verification_algorithms);
     Ok(ClientConfig::builder_with_provider(provider.into())
         .with_protocol_versions(&[&TLS13])?

@@ -50,7 +50,7 @@ pub(super) struct Environment {
 impl Environments {
     /// Fails if an environment file names the cluster of another environment.
     pub(super) fn check_distinct(&self) -> Result<(), Failure> {
-        for (one, other) in self.environments.iter().tuple_combinations() {
+        for [one, other] in self.environments.iter().array_combinations() {
             if let Some(name) = one.cluster().filter(|name| other.cluster() == Some(name))
                 && (one.has_file || other.has_file)
             {

@@ -114,10 +114,7 @@ impl Client {
     pub(crate) fn request(&mut self, method: &str, params: Value) -> Result<Value, String> {
         let id = self.ask(method, params);
         let response = self.answer(&id);
-        match (response.result, response.error) {
-            (_, Some(error)) => Err(error.message),
-            (result, None) => Ok(result.unwrap_or(Value::Null)),
-        }
+        response.response_result.map_err(|error| error.message)
     }
 
     /// Waits until the server has processed all messages.

@@ -174,7 +174,7 @@ extern "C" {
 /// callback to determine the order.
 #define array_insert_sorted_with(self, compare, value) \
   do { \
-    unsigned _index, _exists; \
+    uint32_t _index, _exists; \
     array_search_sorted_with(self, compare, &(value), &_index, &_exists); \
     if (!_exists) array_insert(self, _index, value); \
   } while (0)
@@ -185,7 +185,7 @@ extern "C" {
 /// See also `array_search_sorted_by`.
 #define array_insert_sorted_by(self, field, value) \
   do { \
-    unsigned _index, _exists; \
+    uint32_t _index, _exists; \
     array_search_sorted_by(self, field, (value) field, &_index, &_exists); \
     if (!_exists) array_insert(self, _index, value); \
   } while (0)
@@ -306,7 +306,7 @@ static inline void *_array__splice(void *self_contents, uint32_t *size, uint32_t
     *(_exists) = false; \
     uint32_t size = (self)->size - *(_index); \
     if (size == 0) break; \
-    int comparison; \
+    int32_t comparison; \
     while (size > 1) { \
       uint32_t half_size = size / 2; \
       uint32_t mid_index = *(_index) + half_size; \
@@ -321,7 +321,7 @@ static inline void *_array__splice(void *self_contents, uint32_t *size, uint32_t
 
 /// Helper macro for the `_sorted_by` routines below. This takes the left (existing)
 /// parameter by reference in order to work with the generic sorting function above.
-#define _compare_int(a, b) ((int)*(a) - (int)(b))
+#define _compare_int(a, b) (((int64_t)*(a) > (int64_t)(b)) - ((int64_t)*(a) < (int64_t)(b)))
 
 #ifdef _MSC_VER
 #pragma warning(pop)

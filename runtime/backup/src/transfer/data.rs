@@ -2,7 +2,6 @@
 //! task as ended while it still writes, so only the local engine can tell.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,10 +10,11 @@ use kit_swarm::Engine;
 use kit_system::mounts;
 use serde_json::Value;
 use tokio::time::sleep;
+use walkdir::os::unix::MetadataExt as _;
 
 use crate::places::{Places, resolved, service_of, text};
 use crate::stop::{is_running, refuse};
-use crate::{Error, Result, blocking};
+use crate::{Error, Result, blocking, walk};
 
 /// Intervals of the list of containers: until the last one ends, and after that.
 const STOPPING_EVERY: Duration = Duration::from_millis(100);
@@ -170,7 +170,7 @@ pub(super) fn root_of(layout: &Layout, path: &Path) -> Option<(String, PathBuf)>
 /// Returns the bytes of the files at `path`: on the disk, and with their holes. It skips what it
 /// cannot read.
 pub(super) fn size_of(path: &Path) -> (u64, u64) {
-    let entries = walkdir::WalkDir::new(path).into_iter();
+    let entries = walk(path).into_iter();
     let mut linked = BTreeSet::new();
     entries
         .filter_map(|entry| entry.ok()?.metadata().ok())

@@ -45,7 +45,7 @@ fn ends() -> Ends {
 
 fn contents(root: &Path) -> BTreeMap<PathBuf, (Attributes, Option<PathBuf>, Option<wire::Hash>)> {
     let describe = |entry: walkdir::DirEntry| {
-        let (path, metadata) = (entry.path(), entry.metadata().unwrap());
+        let (path, metadata) = (entry.path(), entry.path().symlink_metadata().unwrap());
         let content = metadata
             .is_file()
             .then(|| wire::hash(&fs::read(path).unwrap()));

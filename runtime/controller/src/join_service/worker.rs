@@ -503,7 +503,7 @@ impl JoinService {
     /// Logs the refusal of a request, and returns its answer.
     fn refuse(&self, queued: &QueuedRequest, why: &TicketRejected, passes: bool) -> Answer {
         // Without a valid ticket, the member in the request is not logged.
-        let proven = Some(&queued.request.address).filter(|_| *why != TicketRejected::WrongTicket);
+        let proven = (*why != TicketRejected::WrongTicket).then_some(&queued.request.address);
         self.refusal(proven, queued.from, why, passes)
     }
 

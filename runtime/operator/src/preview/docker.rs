@@ -108,8 +108,7 @@ fn newest_in(
 /// Returns the versions of each suite that the repository has. They are not verified: each machine
 /// checks the signature before it installs one.
 async fn offered(repository: &str) -> reqwest::Result<Vec<(&'static str, Vec<EngineVersion>)>> {
-    // Fails if a provider is already installed, which is then the same one.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    kit_system::tls::install_provider();
     let client = reqwest::Client::builder().timeout(TIMEOUT).build()?;
     let urls = SUITES.map(|(distribution, suite)| {
         let root = repository.trim_end_matches(&format!("/{distribution}"));

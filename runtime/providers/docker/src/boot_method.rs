@@ -4,6 +4,7 @@ use bollard::models::{
     ContainerCreateBody, HostConfigLogConfig, ImageConfig, RestartPolicy, RestartPolicyNameEnum,
 };
 
+use bollard::query_parameters::InspectImageOptions;
 use kit_system::own_program::KITC;
 
 use crate::engine::{Engine, EngineError};
@@ -73,7 +74,11 @@ impl BootMethod {
 impl Engine {
     /// Returns the boot method of an image, or none if the image does not exist.
     pub(crate) async fn boot_method(&self, image: &str) -> Result<Option<BootMethod>, EngineError> {
-        let image = self.connect().await?.inspect_image(image).await;
+        let image = self
+            .connect()
+            .await?
+            .inspect_image(image, None::<InspectImageOptions>)
+            .await;
         Ok(self
             .found(image)?
             .map(|image| BootMethod::of(image.config.as_ref())))

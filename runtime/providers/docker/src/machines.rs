@@ -10,9 +10,9 @@ use bollard::models::{
     EndpointSettings, HostConfig, Mount, MountType, MountVolumeOptions, NetworkingConfig,
 };
 use bollard::query_parameters::{
-    ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder, KillContainerOptionsBuilder,
-    ListContainersOptionsBuilder, RemoveContainerOptionsBuilder, RestartContainerOptionsBuilder,
-    UploadToContainerOptionsBuilder,
+    ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder, InspectImageOptions,
+    KillContainerOptionsBuilder, ListContainersOptionsBuilder, RemoveContainerOptionsBuilder,
+    RestartContainerOptionsBuilder, UploadToContainerOptionsBuilder,
 };
 use futures_util::TryStreamExt as _;
 use kit_model::{ErrorClass, MachineId, MachineState};
@@ -221,7 +221,10 @@ impl Engine {
         let docker = self.connect().await?;
         let container = self.result(docker.inspect_container(id.as_str(), None).await)?;
         let image = docker
-            .inspect_image(&container.image.unwrap_or_default())
+            .inspect_image(
+                &container.image.unwrap_or_default(),
+                None::<InspectImageOptions>,
+            )
             .await;
         let name = self.result(image)?.architecture.filter(|it| !it.is_empty());
         Ok(name.map_or_else(Architecture::own, |name| Architecture::from_name(&name)))
@@ -241,7 +244,7 @@ impl Engine {
     pub(crate) async fn power(&self, id: &MachineId, power: Power) -> CloudResult {
         let (docker, id) = (self.connect().await?, id.as_str());
         let result = match power {
-            Power::Start => docker.start_container(id, None).await,
+            Power::Start => docker.start_container(id, None).await.map(drop),
             Power::ShutDown => {
                 // `docker stop` would wait. After its own stop signal, Docker does not restart it.
                 let config = self
@@ -263,8 +266,7 @@ impl Engine {
         };
         match (power, self.result(result)) {
             // It is in that state already.
-            (Power::Start, Err(EngineError::Answered(304, _)))
-            | (Power::ShutDown | Power::Off, Err(EngineError::Answered(409, _))) => Ok(()),
+            (Power::ShutDown | Power::Off, Err(EngineError::Answered(409, _))) => Ok(()),
             (_, Err(EngineError::Answered(_, message)))
                 if message
                     .to_ascii_lowercase()

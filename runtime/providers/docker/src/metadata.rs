@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bollard::query_parameters::InspectImageOptions;
 use kit_graph::{Instance, Value};
 use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 
@@ -100,7 +101,11 @@ async fn pinned(engine: &Engine, name: &str) -> Result<String, MetadataError> {
         );
         MetadataError::new(message).with_help(help)
     };
-    let local = engine.found(docker.inspect_image(name).await)?;
+    let local = engine.found(
+        docker
+            .inspect_image(name, None::<InspectImageOptions>)
+            .await,
+    )?;
     let local = local.ok_or_else(|| failed("does not exist locally", "pull"))?;
     // One image can have another digest in each repository.
     let mut digests = local

@@ -335,8 +335,7 @@ impl Client {
 }
 
 fn http_client(url: &Url) -> reqwest::Result<reqwest::Client> {
-    // Fails if a provider is already installed, which is then the same one.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    kit_system::tls::install_provider();
     let builder = reqwest::Client::builder()
         .user_agent(concat!("kitc/", env!("CARGO_PKG_VERSION")))
         .connect_timeout(CONNECT_TIMEOUT)
@@ -359,7 +358,7 @@ fn take<T: DeserializeOwned>(answer: &mut Value, key: &str) -> CloudResult<T> {
 }
 
 pub(crate) fn parse_time(text: &str) -> Option<SystemTime> {
-    text.parse::<jiff::Timestamp>().ok().map(Into::into)
+    text.parse::<jiff::Timestamp>().ok()?.try_into().ok()
 }
 
 /// Returns a server as the target of a firewall or a load balancer.

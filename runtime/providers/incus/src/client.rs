@@ -253,7 +253,7 @@ pub(crate) fn own_labels(name: &str, config: &Config) -> Labels {
 /// Reads a time. Incus writes 1970 or the year 1 for never.
 pub(crate) fn time_of(text: &str) -> Option<SystemTime> {
     let time: jiff::Timestamp = text.parse().ok()?;
-    (time.as_second() > 0).then(|| time.into())
+    time.try_into().ok().filter(|_| time.as_second() > 0)
 }
 
 /// Returns the name of a cluster member. A single server writes `none`.

@@ -139,10 +139,9 @@ impl Candidate {
                 "Docker uses the firewall backend nftables, which Swarm does not support: set `firewall-backend` to \
                  \"iptables\" in {CONFIG}, and restart Docker"
             )
-        } else if let Some(root) = root {
-            format!("Docker's data is in {root}: make {ENGINE_STATE} a symbolic link to it")
         } else {
-            return None;
+            let root = root?;
+            format!("Docker's data is in {root}: make {ENGINE_STATE} a symbolic link to it")
         })
     }
 

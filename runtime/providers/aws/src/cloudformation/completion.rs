@@ -68,8 +68,7 @@ pub enum StackResult {
 /// # Errors
 /// If S3 does not accept it. The error does not contain the URL.
 pub async fn signal(url: &str, result: &StackResult) -> reqwest::Result<()> {
-    // Fails if a provider is already installed, which is then the same one.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    kit_system::tls::install_provider();
     let mut client = reqwest::Client::builder().timeout(SIGNAL_TIMEOUT);
     if url.starts_with("http:") {
         // The machine may have no certificate authorities.
