@@ -1,7 +1,6 @@
 //! HTTP server with limits on its own thread, so that it can neither block nor crash the
 //! controller.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,7 +122,7 @@ async fn answer(stream: TcpStream, state: Arc<ServerState>, place: Place) {
     let service = service_fn(move |request: Request<Incoming>| {
         place.advance(Stage::Active);
         let (state, request) = (Arc::clone(&state), request.map(drop));
-        async move { Ok::<_, Infallible>(state.answer(request, local.ip()).await) }
+        async move { Ok::<_, !>(state.answer(request, local.ip()).await) }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -4,7 +4,6 @@
 //! Each request is sent once. After a timeout, its result is unknown.
 
 use std::collections::{BTreeSet, HashMap};
-use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -97,7 +96,7 @@ impl Controller {
         tokio::select! {
             biased;
             true = async { stop.wait_for(|stop| *stop).await.is_ok() } => {}
-            never = Arc::new(self).follow_machine(&mut work) => match never {},
+            never = Arc::new(self).follow_machine(&mut work) => never,
         }
         // The lock is held until the work has ended.
         work.shutdown().await;
@@ -106,7 +105,7 @@ impl Controller {
 
     /// Runs the work of each boot of the machine in a task of `work`, so that a panic ends only
     /// that.
-    async fn follow_machine(self: Arc<Self>, work: &mut JoinSet<()>) -> Infallible {
+    async fn follow_machine(self: Arc<Self>, work: &mut JoinSet<()>) -> ! {
         let log = Arc::new(EventLog::in_directory(self.state.path()));
         let mut restart_after = RESTART_AFTER.0;
         // A machine that never ran is not reported as down.

@@ -118,7 +118,6 @@ impl PacedListing {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
     use std::time::Duration;
 
     use super::*;
@@ -142,7 +141,7 @@ mod tests {
             };
             let request = async {
                 requested.push(second);
-                Ok::<_, Infallible>(Inventory {
+                Ok::<_, !>(Inventory {
                     complete: true,
                     at: now,
                     ..Inventory::default()

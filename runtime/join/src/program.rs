@@ -1,7 +1,6 @@
 //! Download of `kitc` by new machines: plain HTTP on the port of the join service. The hash in a
 //! machine's user data protects the content.
 
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -60,7 +59,7 @@ pub(crate) async fn serve(stream: TcpStream, find: &(impl Fn(&str) -> Option<Pat
             Some(path) => opened(&path).await.ok(),
             None => None,
         };
-        Ok::<_, Infallible>(found.unwrap_or_else(not_found))
+        Ok::<_, !>(found.unwrap_or_else(not_found))
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -82,11 +81,7 @@ async fn opened(path: &std::path::Path) -> std::io::Result<Response<Body>> {
 }
 
 fn not_found() -> Response<Body> {
-    let mut response = Response::new(
-        Empty::new()
-            .map_err(|never: Infallible| match never {})
-            .boxed(),
-    );
+    let mut response = Response::new(Empty::new().map_err(|never| never).boxed());
     *response.status_mut() = StatusCode::NOT_FOUND;
     response
 }

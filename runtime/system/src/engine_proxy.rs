@@ -3,7 +3,6 @@
 //! Kit's client opens a connection for each request. A connection to a machine costs a login and a
 //! start of `docker`, so the proxy uses each one for many requests.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,10 +75,7 @@ pub async fn serve(dialer: impl Dialer, listener: UnixListener) {
 }
 
 impl<D: Dialer> Proxy<D> {
-    async fn answer(
-        self: Arc<Self>,
-        request: Request<Incoming>,
-    ) -> Result<Response<Body>, Infallible> {
+    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<Body>, !> {
         Ok(match self.forward(request).await {
             Ok(response) => response.map(Either::Left),
             Err(error) => unavailable(&error).map(Either::Right),

@@ -1,6 +1,5 @@
 //! `kitc apply FILE --watch`: follows the cluster's revisions, and the edits of the file.
 
-use std::convert::Infallible;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
@@ -39,10 +38,15 @@ impl Apply {
     ) -> Result<(), Failure> {
         let mut for_edits = console.reopened();
         let input = self.input().filter(|input| !files::is_stdio(&input.file));
-        let edits = async { Some(self.follow_edits(input?, compiled, &mut for_edits).await) };
+        let edits = async {
+            match input {
+                Some(input) => self.follow_edits(input, compiled, &mut for_edits).await,
+                None => std::future::pending().await,
+            }
+        };
         tokio::select! {
             Err(failure) = self.follow_commits(operator, compiled, begun, console) => Err(failure),
-            Some(never) = edits => match never {},
+            never = edits => never,
             () = until_destroyed(operator, spec) => Ok(()),
         }
     }
@@ -54,7 +58,7 @@ impl Apply {
         compiled: &CompiledForCluster,
         mut begun: Instant,
         console: &mut Console,
-    ) -> Result<Infallible, Failure> {
+    ) -> Result<!, Failure> {
         let (mut reached, mut obstacle) = (None, None);
         loop {
             // A new cluster may lose its only manager before it has answered. `follow` recovers it.
@@ -99,7 +103,7 @@ impl Apply {
         input: Input,
         compiled: &CompiledForCluster,
         console: &mut Console,
-    ) -> Infallible {
+    ) -> ! {
         let cluster = &compiled.graph.cluster.name;
         let mut history = FileHistory {
             applied: self.cluster_args.applied_revision(cluster, &input),

@@ -58,7 +58,7 @@ impl Machine<'_> {
         let (call, begun) = (format!("provide {has_engine}"), Instant::now());
         let packages = tokio::select! {
             result = self.run_docker_script(&call) => result?,
-            never = self.report_work(BootStage::PackagesDone) => match never {},
+            never = self.report_work(BootStage::PackagesDone) => never,
         };
         if begun.elapsed() >= setup::FIRST_REPORT_AFTER {
             self.report_stage(BootStage::PackagesDone).await;

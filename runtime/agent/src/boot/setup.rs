@@ -1,7 +1,6 @@
 //! The `setup` script of a machine. It runs once as root, before Docker starts and the machine
 //! joins the Swarm.
 
-use std::convert::Infallible;
 use std::fmt::Display;
 use std::fs::{self, Permissions};
 use std::io;
@@ -99,7 +98,7 @@ impl Machine<'_> {
             result = run(ScriptKind::Setup, &script, &secrets, variables, &paths.document, &paths.run) => {
                 result.map_err(|error| error.with_help(help(&self.document.address)))?;
             }
-            never = self.report_work(BootStage::Setup) => match never {},
+            never = self.report_work(BootStage::Setup) => never,
         }
         if !self.is_host() && host_name::current() != name {
             // The next boot must not take back the name that the script has set.
@@ -118,7 +117,7 @@ impl Machine<'_> {
     }
 
     /// Tells the managers again and again that a package manager runs, or else the `usual` stage.
-    pub(super) async fn report_work(&self, usual: BootStage) -> Infallible {
+    pub(super) async fn report_work(&self, usual: BootStage) -> ! {
         // A boot that fails again and again gets no more time. An ensemble has its own reports.
         let gets_time = last_boot_error(self.paths).is_none() && self.document.data.is_none();
         sleep(FIRST_REPORT_AFTER).await;

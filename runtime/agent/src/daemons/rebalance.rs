@@ -1,7 +1,6 @@
 //! Rebalance recommendations of a spot instance. The provider shows them only to the instance, so
 //! it reports them to the Swarm leader.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use kit_model::BootReport;
@@ -27,10 +26,7 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// If this machine has no boot document or no join ticket.
-pub async fn report_rebalance(
-    paths: &BootPaths,
-    providers: &Registry,
-) -> Result<Infallible, BootError> {
+pub async fn report_rebalance(paths: &BootPaths, providers: &Registry) -> Result<!, BootError> {
     let document = document_of(paths)?;
     let managers = JoinAttempts::required(&document, &paths.document)?;
     // The boot document does not name the provider. That of another cloud never answers.
