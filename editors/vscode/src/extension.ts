@@ -5,7 +5,7 @@ import { folderOf, given, program, run, sayNotFound } from "./kitc";
 import { startServer, stopServer } from "./server";
 
 export async function activate(context: vscode.ExtensionContext): Promise<void> {
-  const output = vscode.window.createOutputChannel("Kit");
+  const output = vscode.window.createOutputChannel("Kit", { log: true });
   context.subscriptions.push(
     output,
     vscode.commands.registerCommand("kit.check", (uri?: vscode.Uri) => inTerminal("check", uri, () => [])),

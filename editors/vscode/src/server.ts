@@ -2,6 +2,7 @@
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
+import { setImmediate } from "node:timers/promises";
 import * as vscode from "vscode";
 import { LanguageClient, type LanguageClientOptions, type ServerOptions } from "vscode-languageclient/node";
 import { directory, program, settings } from "./kitc";
@@ -12,7 +13,7 @@ let client: LanguageClient | undefined;
 let last: Promise<void> = Promise.resolve();
 
 /** Restarts the language server, or only stops it if it is disabled in the settings. */
-export function startServer(output: vscode.OutputChannel): Promise<void> {
+export function startServer(output: vscode.LogOutputChannel): Promise<void> {
   return after(async () => {
     await stop();
     await start(output);
@@ -29,7 +30,7 @@ function after(step: () => Promise<void>): Promise<void> {
   return last;
 }
 
-async function start(output: vscode.OutputChannel): Promise<void> {
+async function start(output: vscode.LogOutputChannel): Promise<void> {
   if (!settings().get<boolean>("languageServer", true)) {
     return;
   }
@@ -53,7 +54,7 @@ async function start(output: vscode.OutputChannel): Promise<void> {
     await starting.start();
     client = starting;
   } catch (error) {
-    output.appendLine(`The language server did not start: ${error instanceof Error ? error.message : String(error)}`);
+    output.error(`The language server did not start: ${error instanceof Error ? error.message : String(error)}`);
   }
 }
 
@@ -67,6 +68,8 @@ async function launch(): Promise<ChildProcess> {
 async function stop(): Promise<void> {
   const running = client;
   client = undefined;
+  // vscode-languageclient 12 shows an error if it stops in the same tick in which a request begins.
+  await setImmediate();
   // Stopping fails if the server has already exited.
   await running?.stop().catch(() => undefined);
 }

@@ -27,7 +27,7 @@ function editor(isTrusted, kitc, commands) {
     }),
     window: overlay({
       activeTextEditor: undefined,
-      createOutputChannel: () => ({ append() {}, appendLine() {} }),
+      createOutputChannel: () => ({ error() {} }),
       showInformationMessage: async () => undefined,
       showWarningMessage: async () => undefined,
     }),

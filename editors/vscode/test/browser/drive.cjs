@@ -46,6 +46,7 @@ async function main() {
     await until(() => readFileSync(`${folder}/parameters.kit`, "utf8").includes("key_pair"), "the other file is saved");
     assert.match(readFileSync(file, "utf8"), /param key_pair: string/);
     console.log("ok: parameter renamed in both files");
+    assert.deepEqual(await page.locator(".notification-list-item", { hasText: "Source: Kit" }).allInnerTexts(), []);
   } catch (error) {
     await browser.contexts()[0]?.pages()[0]?.screenshot({ path: `${pictures}/failed.png` });
     throw error;
