@@ -1,6 +1,8 @@
 //! Tests of the typed syntax tree.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
+
 use kit_lang::ast::{
     AstNode, BinaryOp, Decl, Element, Expr, ExternItem, FieldKey, File, Item, LiteralValue,
     PatternAlternative, StringPart, Type, UsePath,
@@ -109,7 +111,7 @@ fn groups_and_members() {
         panic!("{items:?}")
     };
     assert!(matches!(field.key(), Some(FieldKey::Name(name)) if name.text() == "machine"));
-    assert!(matches!(field.value(), Some(Expr::Name(_))));
+    assert_matches!(field.value(), Some(Expr::Name(_)));
     assert_eq!(member.id().unwrap().plain_text().as_deref(), Some("m1"));
     assert_eq!(member.block().unwrap().fields().count(), 1);
     assert_eq!(
@@ -122,7 +124,7 @@ fn groups_and_members() {
     assert!(
         matches!(repeated.iterable(), Some(Expr::Binary(range)) if range.op() == Some(BinaryOp::Range))
     );
-    assert!(matches!(repeated.condition(), Some(Expr::Binary(_))));
+    assert_matches!(repeated.condition(), Some(Expr::Binary(_)));
     let Some(Item::Member(generated)) = repeated.block().unwrap().items().next() else {
         panic!()
     };
@@ -194,7 +196,7 @@ fn lists_and_calls() {
         panic!()
     };
     let elements: Vec<Element> = list.elements().collect();
-    assert!(matches!(
+    assert_matches!(
         elements.as_slice(),
         [
             Element::Expr(Expr::Literal(_)),
@@ -202,11 +204,11 @@ fn lists_and_calls() {
             Element::If(_),
             Element::Expr(Expr::If(_))
         ]
-    ));
+    );
     let Element::If(choice) = &elements[2] else {
         panic!()
     };
-    assert!(matches!(choice.condition(), Some(Expr::Name(_))));
+    assert_matches!(choice.condition(), Some(Expr::Name(_)));
     assert_eq!(choice.element_block().unwrap().elements().count(), 1);
     let Expr::Call(call) = value("meta.aws.image(\"debian\", owner)") else {
         panic!()
@@ -218,10 +220,10 @@ fn lists_and_calls() {
     let Expr::Index(index) = value("a.b[\"c\"]") else {
         panic!()
     };
-    assert!(matches!(
+    assert_matches!(
         (index.base(), index.index()),
         (Some(Expr::Field(_)), Some(Expr::String(_)))
-    ));
+    );
 }
 
 #[test]
@@ -230,18 +232,15 @@ fn matches_have_arms() {
     else {
         panic!()
     };
-    assert!(matches!(choice.scrutinee(), Some(Expr::Name(_))));
+    assert_matches!(choice.scrutinee(), Some(Expr::Name(_)));
     let arms: Vec<_> = choice
         .arms()
         .map(|arm| arm.pattern().unwrap().alternatives().collect::<Vec<_>>())
         .collect();
     assert_eq!(arms.len(), 3);
     assert_eq!(arms[0].len(), 2);
-    assert!(matches!(
-        arms[1][0],
-        PatternAlternative::Value(Expr::Binary(_))
-    ));
-    assert!(matches!(arms[2][0], PatternAlternative::Rest(_)));
+    assert_matches!(arms[1][0], PatternAlternative::Value(Expr::Binary(_)));
+    assert_matches!(arms[2][0], PatternAlternative::Rest(_));
     assert!(choice.arms().all(|arm| arm.value().is_some()));
 }
 

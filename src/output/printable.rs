@@ -78,6 +78,8 @@ pub(crate) fn same_length_printable(text: &str) -> Cow<'_, str> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -92,6 +94,6 @@ mod tests {
         let same = same_length_printable(nasty);
         assert_eq!(same.len(), nasty.len());
         assert_eq!(same, "a?[2Jb\u{FFFD}c¿d?\te?f\r\n");
-        assert!(matches!(same_length_printable("plain\n"), Cow::Borrowed(_)));
+        assert_matches!(same_length_printable("plain\n"), Cow::Borrowed(_));
     }
 }

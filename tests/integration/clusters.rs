@@ -6,6 +6,7 @@ mod identity;
 mod messages;
 mod watch;
 
+use std::assert_matches;
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -833,8 +834,9 @@ fn commands_that_need_only_a_name_take_any_file() {
         );
         for verb in ["status", "history", "events", "pause"] {
             let printed = cluster.run(&[verb, file]);
-            assert!(
-                matches!(&printed.stderr[..], b"" | b"Cluster demo (simulated)\n"),
+            assert_matches!(
+                &printed.stderr[..],
+                b"" | b"Cluster demo (simulated)\n",
                 "{verb} {file}: {}",
                 String::from_utf8_lossy(&printed.stderr)
             );

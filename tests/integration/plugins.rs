@@ -1,6 +1,7 @@
 //! Tests of provider plugins, with the one in `runtime/plugin/tests/files` and broken variants of
 //! it. Its machines run nothing.
 
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -408,7 +409,7 @@ async fn hanging_plugin_is_killed_with_its_children() {
     let plugin = plugin.with_timeout(Duration::from_secs(1));
     while !project.path("hangs").exists() {
         let error = plugin.create_claim("demo", &[].into()).await.unwrap_err();
-        assert!(matches!(error, CloudError::Unknown(_)), "{error}");
+        assert_matches!(error, CloudError::Unknown(_), "{error}");
         assert_has(&error.to_string(), "gave no answer within 1 s");
     }
     project.set_plugin(&[]);

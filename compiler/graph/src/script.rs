@@ -441,6 +441,8 @@ fn quoted_length(text: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn live(address: &str) -> Option<String> {
@@ -522,18 +524,15 @@ mod tests {
         assert_eq!(resolved.secrets(), whole.secrets());
         let done = resolved.render("/s", &secrets()).unwrap();
         assert_eq!(done.script, "A='on net-7'\n. '/s' || exit 1\necho");
-        assert!(matches!(
+        assert_matches!(
             whole.render("/s", &secrets()),
             Err(ScriptError::NotKnown { .. })
-        ));
-        assert!(matches!(
-            whole.resolve(&|_| None),
-            Err(ScriptError::NotKnown { .. })
-        ));
-        assert!(matches!(
+        );
+        assert_matches!(whole.resolve(&|_| None), Err(ScriptError::NotKnown { .. }));
+        assert_matches!(
             script("echo", &[("PATH", "x".into())]).resolve(&|_| None),
             Err(ScriptError::Name { .. })
-        ));
+        );
     }
 
     #[test]
@@ -550,21 +549,21 @@ mod tests {
             Value::List(vec![]),
             Value::Map(Properties::new()),
         ] {
-            assert!(matches!(
+            assert_matches!(
                 rendered("echo", &[("A", value)]),
                 Err(ScriptError::NotSingle { .. })
-            ));
+            );
         }
         let unknown = rendered("echo", &[("A", Value::Secret("other".to_owned()))]).unwrap_err();
         assert_eq!(
             unknown.to_string(),
             "variable A depends on other, which is not known yet"
         );
-        assert!(matches!(
+        assert_matches!(
             rendered("echo", &[("PATH", "x".into())]),
             Err(ScriptError::Name { .. })
-        ));
-        assert!(matches!(rendered("a\0b", &[]), Err(ScriptError::Text(_))));
+        );
+        assert_matches!(rendered("a\0b", &[]), Err(ScriptError::Text(_)));
     }
 
     #[test]

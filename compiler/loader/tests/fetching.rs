@@ -1,5 +1,6 @@
 //! Tests of `kitc lock` with a local HTTPS server, including malicious responses.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -365,10 +366,7 @@ fn changed_module_is_an_error_until_updated() {
     let changes = directory
         .lock(directory.locking(&authority).updating([url]))
         .expect("it is taken");
-    assert!(
-        matches!(changes.as_slice(), [Change::Updated { .. }]),
-        "{changes:?}"
-    );
+    assert_matches!(changes.as_slice(), [Change::Updated { .. }]);
     assert_eq!(directory.offline(), [""; 0]);
     assert!(
         directory

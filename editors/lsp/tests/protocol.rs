@@ -1,5 +1,6 @@
 //! Tests of the protocol: lifecycle, positions, cancellation, workspace folders, changes on disk.
 
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -53,7 +54,7 @@ fn shutdown_and_exit() {
     client.open(&real.join("a.kit"), "let a = b");
     client.settle();
     assert_eq!(client.diagnostics.len(), 0);
-    assert!(matches!(client.disconnect(), Ended::Abruptly(_)));
+    assert_matches!(client.disconnect(), Ended::Abruptly(_));
 }
 
 #[test]

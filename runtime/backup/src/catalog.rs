@@ -226,6 +226,8 @@ pub fn choose<'a>(
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use std::assert_matches;
+
     use kit_model::Consistency;
 
     use super::*;
@@ -320,10 +322,10 @@ pub(crate) mod tests {
     #[test]
     fn live_copy_of_a_database_needs_its_id() {
         let backups = catalog(|it| it.summary.consistency = Consistency::LiveDatabase).backups;
-        assert!(matches!(
+        assert_matches!(
             choose(&backups, "db", &Choice::Latest),
             Err(Error::NotGood(..))
-        ));
+        );
         assert!(choose(&backups, "db", &Choice::Id("d5".to_owned())).is_ok());
     }
 }

@@ -128,6 +128,8 @@ fn unavailable(path: &Path, error: &io::Error) -> StoreError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn make_old(cache: &RevisionCache, revision: &RevisionId) {
@@ -171,15 +173,15 @@ mod tests {
         let mut sorted = names.to_vec();
         sorted.sort();
         assert_eq!(cached(&cache), sorted);
-        assert!(matches!(
+        assert_matches!(
             cache.revision(&RevisionId::new("none")).await,
             Err(StoreError::NoRevision(_))
-        ));
+        );
         let large = vec![0; MAX_REVISION_BYTES + 1];
-        assert!(matches!(
+        assert_matches!(
             cache.put_revision(&names[0], &large).await,
             Err(StoreError::TooLarge { .. })
-        ));
+        );
     }
 
     #[tokio::test]

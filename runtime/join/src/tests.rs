@@ -1,5 +1,6 @@
 //! Tests over TLS on loopback, with certificates like those of a Swarm.
 
+use std::assert_matches;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -218,10 +219,7 @@ async fn renewed_certificate_is_used() {
     let mut manager = Manager::with(&first, &MANAGER).await;
     assert_eq!(manager.ask().await, Ok(granted()));
     write(manager.directory.path(), &MANAGER, &second, &second.pem());
-    assert!(matches!(
-        manager.ask().await,
-        Err(JoinRequestError::NoManager(_))
-    ));
+    assert_matches!(manager.ask().await, Err(JoinRequestError::NoManager(_)));
     manager.pin.ca.push(CaDigest::of_der(second.der()));
     assert_eq!(manager.ask().await, Ok(granted()));
     // An incomplete file rejects connections until the next renewal.
@@ -230,10 +228,7 @@ async fn renewed_certificate_is_used() {
         "-----BEGIN PRIVATE KEY-----\n",
     )
     .unwrap();
-    assert!(matches!(
-        manager.ask().await,
-        Err(JoinRequestError::Broken(_))
-    ));
+    assert_matches!(manager.ask().await, Err(JoinRequestError::Broken(_)));
     assert_eq!(manager.rejected(2).await.last(), Some(&"no-certificate"));
     write(manager.directory.path(), &MANAGER, &second, &second.pem());
     assert_eq!(manager.ask().await, Ok(granted()));
@@ -256,10 +251,7 @@ async fn earlier_ca_is_accepted_after_a_rotation() {
     assert_eq!(manager.ask().await, Ok(granted()));
     // A manager that started after the rotation does not know the earlier CA.
     let answer = ask(restarted.at, None, &manager.pin, &request()).await;
-    assert!(
-        matches!(answer, Err(JoinRequestError::NoManager(_))),
-        "{answer:?}"
-    );
+    assert_matches!(answer, Err(JoinRequestError::NoManager(_)));
 }
 
 #[tokio::test]
@@ -349,8 +341,9 @@ async fn request_is_sent_only_to_managers_of_the_swarm() {
     let pin = valid.pin.clone();
     for (what, manager) in &table {
         let answer = ask(manager.at, None, &pin, &request()).await;
-        assert!(
-            matches!(answer, Err(JoinRequestError::NoManager(_))),
+        assert_matches!(
+            answer,
+            Err(JoinRequestError::NoManager(_)),
             "{what}: {answer:?}"
         );
         assert!(
@@ -496,10 +489,10 @@ async fn refused_connection_is_unreachable() {
         managers: Vec::new(),
         ips: Vec::new(),
     };
-    assert!(matches!(
+    assert_matches!(
         ask(at, None, &pin, &request()).await,
         Err(JoinRequestError::Unreachable(_))
-    ));
+    );
 }
 
 const WORKER_NODE: Node<'static> = Node {

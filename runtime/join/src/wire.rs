@@ -250,6 +250,8 @@ pub(crate) async fn write(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use kit_model::TicketKey;
 
     use super::*;
@@ -344,14 +346,14 @@ mod tests {
             assert!(!why.contains("hunter2"), "{why}");
         }
         let endless = [&u32::MAX.to_be_bytes()[..], &[b'x'; 64]].concat();
-        assert!(matches!(
+        assert_matches!(
             read_request(&mut endless.as_slice()).await,
             Err(ReadError::TooLarge)
-        ));
+        );
         let torn = [&100u32.to_be_bytes()[..], b"{"].concat();
-        assert!(matches!(
+        assert_matches!(
             read_request(&mut torn.as_slice()).await,
             Err(ReadError::Incomplete(_))
-        ));
+        );
     }
 }

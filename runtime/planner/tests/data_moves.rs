@@ -1,5 +1,6 @@
 //! The label `db` goes from `managers.m2` to `managers.m3`, and the data of `app` follows it.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use kit_model::{
@@ -272,10 +273,10 @@ fn services_keep_running_while_the_target_has_no_room() {
     ]);
     step(&mut cluster);
     report(&mut cluster, [const { TransferState::CaughtUp }; 2]);
-    assert!(matches!(
+    assert_matches!(
         cluster.plan().blocked[0].reason,
         Condition::WaitingForRoom { .. }
-    ));
+    );
 }
 
 #[test]

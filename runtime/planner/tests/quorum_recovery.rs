@@ -1,6 +1,7 @@
 //! Quorum recovery: when it starts, and what it creates.
 #![allow(clippy::panic, reason = "a test says what it found")]
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -425,14 +426,12 @@ fn wait_for_a_recovery_is_logged_once() {
     it.cluster.inventory.strong = false;
     it.lose_two();
     it.observe(1, 50, &no_leader());
-    assert!(
-        matches!(
-            it.logged[..],
-            [
-                Condition::NoQuorum { .. },
-                Condition::RecoveryPending { .. }
-            ]
-        ),
+    assert_matches!(
+        it.logged[..],
+        [
+            Condition::NoQuorum { .. },
+            Condition::RecoveryPending { .. }
+        ],
         "{:?}",
         it.logged
     );

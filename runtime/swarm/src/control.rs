@@ -166,6 +166,8 @@ fn refused(class: ErrorClass, code: &str, message: &str) -> Outcome {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use kit_model::{Authority, Availability, BootInstant, CallId, Epoch};
 
     use super::*;
@@ -313,7 +315,7 @@ mod tests {
             Reply::Disconnect,
         ] {
             let (outcome, _) = sent(&drain(), vec![node(7), lost]).await;
-            assert!(matches!(outcome, Outcome::Unknown(_)), "{outcome:?}");
+            assert_matches!(outcome, Outcome::Unknown(_));
         }
     }
 

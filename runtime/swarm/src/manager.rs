@@ -688,6 +688,7 @@ fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, SwarmError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use kit_model::{Availability, NodeRole};
@@ -768,8 +769,9 @@ mod tests {
             observe().await,
             Leadership::Follower(Some("managers.m2".into()))
         );
-        assert!(
-            matches!(observe().await, Leadership::Unknown(_)),
+        assert_matches!(
+            observe().await,
+            Leadership::Unknown(_),
             "the Swarm no longer lists it"
         );
         assert_eq!(
@@ -820,8 +822,8 @@ mod tests {
         let observe = async || observe_leader(&fake.engine, &"u".into(), &known).await;
 
         let (first, second) = tokio::join!(observe(), observe());
-        assert!(matches!(first, Leadership::Unknown(_)), "{first:?}");
-        assert!(matches!(second, Leadership::Unknown(_)), "{second:?}");
+        assert_matches!(first, Leadership::Unknown(_));
+        assert_matches!(second, Leadership::Unknown(_));
         release.send(()).unwrap();
 
         assert_eq!(observe().await, Leadership::Leader);
@@ -864,7 +866,7 @@ mod tests {
             vec![manager(), reply("[]")],
         ] {
             let seen = looked(answers).await;
-            assert!(matches!(seen, Leadership::Unknown(_)), "{seen:?}");
+            assert_matches!(seen, Leadership::Unknown(_));
         }
         let worker = info(r#"{"NodeID":"one","LocalNodeState":"active","ControlAvailable":false}"#);
         assert_eq!(looked(vec![worker]).await, Leadership::NotManager);

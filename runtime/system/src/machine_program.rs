@@ -328,6 +328,8 @@ fn download(url: &str, sha256: &str, cache: &Path) -> io::Result<PathBuf> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn arm64() -> Architecture {
@@ -391,7 +393,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         write_program(file.path(), 183, "[kitc for machines 0.0.1]");
         let error = MachineProgram::among(file.path().as_os_str(), &arm64()).unwrap_err();
-        assert!(matches!(error, ProgramError::OtherProgram(_)), "{error}");
+        assert_matches!(error, ProgramError::OtherProgram(_), "{error}");
     }
 
     #[test]
@@ -406,11 +408,11 @@ mod tests {
 
         let riscv = Architecture::from_name("riscv64");
         let error = known.clone().for_architecture(&riscv).unwrap_err();
-        assert!(matches!(error, ProgramError::NotReleased(_)), "{error}");
+        assert_matches!(error, ProgramError::NotReleased(_), "{error}");
 
         publish(directory.path(), "two");
         let error = known.for_architecture(&arm64()).unwrap_err();
-        assert!(matches!(error, ProgramError::OtherRelease(_)), "{error}");
+        assert_matches!(error, ProgramError::OtherRelease(_), "{error}");
     }
 
     #[test]

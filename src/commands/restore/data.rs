@@ -530,6 +530,8 @@ impl Step {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -544,7 +546,7 @@ mod tests {
                 Ok(Choice::Until(Timestamp::from_millis(1_795_548_600_999)))
             );
         }
-        assert!(matches!(parse_choice("2d"), Ok(Choice::Until(_))));
+        assert_matches!(parse_choice("2d"), Ok(Choice::Until(_)));
         assert!(parse_choice("yesterday").is_err());
     }
 

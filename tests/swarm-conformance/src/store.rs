@@ -1,5 +1,7 @@
 //! Tests of a [`StateStore`].
 
+use std::assert_matches;
+
 use futures_util::future::join;
 use kit_graph::sha256_hex;
 use kit_model::{
@@ -229,10 +231,10 @@ pub async fn too_large_revision_is_refused(world: &impl StoreWorld) {
         }
         other => panic!("expected a refusal, found {other:?}"),
     }
-    assert!(matches!(
+    assert_matches!(
         store.revision(&revision).await,
         Err(StoreError::NoRevision(_))
-    ));
+    );
 }
 
 /// Each revision is listed once, in order of ID.

@@ -1,5 +1,6 @@
 //! Tests of a Swarm: [`LeaderDetector`], [`SwarmControl`] and its [`StateStore`].
 
+use std::assert_matches;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -253,7 +254,7 @@ pub async fn reconnected_leader_follows(world: &impl SwarmWorld) {
         .1
         .update_state(changed.version, &changed.value)
         .await;
-    assert!(matches!(result, CommitResult::Committed(_)), "{result:?}");
+    assert_matches!(result, CommitResult::Committed(_));
     world.mend().await;
     until(world, "follower", async || {
         let manager = &world.managers()[old].1;
@@ -289,10 +290,7 @@ pub async fn outdated_node_version_is_refused(world: &impl SwarmWorld) {
         labels: [("contract".to_owned(), text.to_owned())].into(),
     };
     assert_eq!(send(world, via, labels("one")).await, Outcome::Done);
-    assert!(matches!(
-        send(world, via, labels("two")).await,
-        Outcome::Refused(_)
-    ));
+    assert_matches!(send(world, via, labels("two")).await, Outcome::Refused(_));
     assert_eq!(worker(world, via).await.labels["contract"], "one");
 }
 
@@ -306,7 +304,7 @@ pub async fn voter_is_not_removed(world: &impl SwarmWorld) {
     })
     .await;
     let node = node_of(world, via, &dead).await;
-    assert!(matches!(
+    assert_matches!(
         send(
             world,
             via,
@@ -317,7 +315,7 @@ pub async fn voter_is_not_removed(world: &impl SwarmWorld) {
         )
         .await,
         Outcome::Refused(_)
-    ));
+    );
     assert!(node_of(world, via, &dead).await.manager.is_some());
 }
 
@@ -325,7 +323,7 @@ pub async fn voter_is_not_removed(world: &impl SwarmWorld) {
 pub async fn ready_node_is_not_removed(world: &impl SwarmWorld) {
     let via = leader(world).await;
     let node = worker(world, via).await;
-    assert!(matches!(
+    assert_matches!(
         send(
             world,
             via,
@@ -336,7 +334,7 @@ pub async fn ready_node_is_not_removed(world: &impl SwarmWorld) {
         )
         .await,
         Outcome::Refused(_)
-    ));
+    );
 }
 
 /// Then it can be removed if it is down.

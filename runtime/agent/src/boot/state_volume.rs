@@ -150,6 +150,8 @@ impl StateVolume {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use kit_model::Generation;
 
     use super::*;
@@ -192,10 +194,10 @@ mod tests {
             Some("a file")
         );
         fs::write(directory.path().join(RECORD), "{").unwrap();
-        assert!(matches!(
+        assert_matches!(
             state_volume.observe().unwrap().record,
             FoundRecord::Unreadable(_)
-        ));
+        );
     }
 
     #[test]

@@ -514,6 +514,7 @@ impl Member<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::collections::BTreeMap;
     use std::fs;
     use std::net::IpAddr;
@@ -689,7 +690,7 @@ mod tests {
         let step = member
             .next_step(&mut progress.clone(), None, &mut None, &reporter)
             .await;
-        assert!(matches!(step, Err(StepError::NoOrders)));
+        assert_matches!(step, Err(StepError::NoOrders));
 
         let is_done = || async {
             let removed = Some((Address::from("store.e3"), Generation(1)));

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};
@@ -168,10 +169,7 @@ fn broken_passes_continue_while_a_file_grows_and_shrinks() {
         ends.wal()
             .write_all_at(&vec![round; 99_999], 500_000)
             .unwrap();
-        assert!(matches!(
-            ends.limited_pass(round > 5, 50_000),
-            Err(Error::Link(_))
-        ));
+        assert_matches!(ends.limited_pass(round > 5, 50_000), Err(Error::Link(_)));
         if round % 2 == 1 {
             ends.pass(false).unwrap();
         }
@@ -197,7 +195,7 @@ fn damaged_copy_is_refused_and_deleted() {
         .unwrap()
         .write_all_at(b"x", 7)
         .unwrap();
-    assert!(matches!(ends.pass(true), Err(Error::Mismatch)));
+    assert_matches!(ends.pass(true), Err(Error::Mismatch));
     drop(ends.receiver);
     assert!(!staging.exists() && !ends.to.exists());
 }
@@ -209,7 +207,7 @@ fn copy_that_does_not_fit_is_refused_at_once() {
         .header
         .roots
         .insert("db:/data".to_owned(), 1 << 60);
-    assert!(matches!(ends.pass(false), Err(Error::NoSpace { .. })));
+    assert_matches!(ends.pass(false), Err(Error::NoSpace { .. }));
 }
 
 #[test]
@@ -226,7 +224,7 @@ fn shared_and_nested_mounts_are_copied_once() {
     };
     ends.sender = sender(layout(&ends.from, "wal"));
     ends.receiver = Receiver::new(layout(&ends.to, "other"));
-    assert!(matches!(ends.pass(false), Err(Error::OtherLayout(_))));
+    assert_matches!(ends.pass(false), Err(Error::OtherLayout(_)));
     ends.receiver = Receiver::new(layout(&ends.to, "wal"));
     assert_eq!(ends.finish().0, 3 << 20);
 }
@@ -265,16 +263,16 @@ fn link_in_place_of_an_inner_mount_is_refused() {
     let mut ends = ends();
     symlink("/", ends.from.join("uploads")).unwrap();
     ends.receiver.binds = vec![ends.to.join("uploads/etc")];
-    assert!(matches!(ends.pass(true), Err(Error::LinkedMount(_))));
+    assert_matches!(ends.pass(true), Err(Error::LinkedMount(_)));
 }
 
 #[test]
 fn mount_that_the_source_lacks_must_be_empty() {
     let mut ends = ends();
     ends.sender = sender(Layout::new());
-    assert!(matches!(ends.pass(false), Err(Error::NotCopied(_))));
+    assert_matches!(ends.pass(false), Err(Error::NotCopied(_)));
     fs::create_dir_all(ends.to.join("old")).unwrap();
-    assert!(matches!(ends.pass(false), Err(Error::OnlyOnTarget(_))));
+    assert_matches!(ends.pass(false), Err(Error::OnlyOnTarget(_)));
     fs::remove_dir(ends.to.join("old")).unwrap();
     ends.pass(true).unwrap();
 }

@@ -1,5 +1,6 @@
 //! Tests of the controller with requests that hang, panic or are slow.
 
+use std::assert_matches;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -241,10 +242,7 @@ async fn request_without_answer_has_unknown_outcome() {
     });
     let executor = executor(&world, directory.path());
     executor.publish(open());
-    assert!(matches!(
-        outcome(executor.send(call(1)).await),
-        Outcome::Unknown(_)
-    ));
+    assert_matches!(outcome(executor.send(call(1)).await), Outcome::Unknown(_));
     assert_eq!(world.sent.load(Ordering::SeqCst), 1, "one attempt");
 }
 
@@ -263,14 +261,16 @@ async fn lease_is_checked_right_before_sending() {
     });
     tokio::time::sleep(Duration::from_secs(1)).await;
     executor.publish(LeaseGuard::Closed);
-    assert!(
-        matches!(outcome(sending.await.unwrap()), Outcome::NotSent(_)),
+    assert_matches!(
+        outcome(sending.await.unwrap()),
+        Outcome::NotSent(_),
         "the lease was valid when the request began"
     );
     executor.publish(open());
     world.now_ms.store(9_500, Ordering::SeqCst);
-    assert!(
-        matches!(outcome(executor.send(call(2)).await), Outcome::NotSent(_)),
+    assert_matches!(
+        outcome(executor.send(call(2)).await),
+        Outcome::NotSent(_),
         "the lease expires too soon"
     );
     assert_eq!(world.sent.load(Ordering::SeqCst), 0);
@@ -314,12 +314,13 @@ async fn observation_times_out_with_errors() {
     else {
         panic!("no observation")
     };
-    assert!(matches!(seen.leadership, Leadership::Unknown(_)));
-    assert!(
-        matches!(seen.inventory, Some(Err(_))),
+    assert_matches!(seen.leadership, Leadership::Unknown(_));
+    assert_matches!(
+        seen.inventory,
+        Some(Err(_)),
         "a failed listing is not an empty one"
     );
-    assert!(matches!(seen.swarm, Some(Err(_))));
+    assert_matches!(seen.swarm, Some(Err(_)));
     assert!(
         seen.cluster_state.is_err(),
         "the Swarm is not asked without a leader"
@@ -332,10 +333,10 @@ async fn observed_cluster_state_is_cached() {
     let world = Arc::new(World::default());
     let executor = executor(&world, directory.path());
     let cluster_state = ClusterState::first(ClusterUid::from("u"), RevisionId::from("sha256:00"));
-    assert!(matches!(
+    assert_matches!(
         executor.context.store.create_state(&cluster_state).await,
         CommitResult::Committed(_)
-    ));
+    );
     let _ = executor.observe(EffectId(1), false, false).await;
     assert_eq!(executor.state.cached_state().unwrap().value, cluster_state);
 }
@@ -351,10 +352,10 @@ async fn revision_with_another_graph_is_refused() {
         .put_revision(&revision, b"{}")
         .await
         .unwrap();
-    assert!(matches!(
+    assert_matches!(
         executor.load(EffectId(1), revision).await,
         Event::Revision(_, _, Err(_))
-    ));
+    );
 }
 
 /// Returns a request to create the machine of `managers.m2`.
@@ -504,10 +505,7 @@ async fn run_for(world: &Arc<World>, how_long: Duration) -> Arc<EventRecorder> {
     let running = tokio::spawn(controller.run(IfRunning::Exit, stopping));
     sleep(how_long).await;
     stop.send(true).unwrap();
-    assert!(matches!(
-        running.await.unwrap().unwrap(),
-        ControllerExit::Stopped
-    ));
+    assert_matches!(running.await.unwrap().unwrap(), ControllerExit::Stopped);
     recorded
 }
 
@@ -566,25 +564,19 @@ async fn only_one_controller_runs_for_a_member() {
     let (stop, stopping) = watch::channel(false);
     let first = tokio::spawn(controller().run(IfRunning::Exit, stopping.clone()));
     sleep(Duration::from_millis(50)).await;
-    assert!(matches!(
+    assert_matches!(
         controller()
             .run(IfRunning::Exit, stopping.clone())
             .await
             .unwrap(),
         ControllerExit::AlreadyRunning
-    ));
+    );
     let waits = tokio::spawn(controller().run(IfRunning::Wait, stopping));
     sleep(Duration::from_millis(50)).await;
     assert!(!waits.is_finished(), "it waits until the first one ends");
     stop.send(true).unwrap();
-    assert!(matches!(
-        waits.await.unwrap().unwrap(),
-        ControllerExit::Stopped
-    ));
-    assert!(matches!(
-        first.await.unwrap().unwrap(),
-        ControllerExit::Stopped
-    ));
+    assert_matches!(waits.await.unwrap().unwrap(), ControllerExit::Stopped);
+    assert_matches!(first.await.unwrap().unwrap(), ControllerExit::Stopped);
 }
 
 /// Lets the reconciler observe for `seconds`, and returns the number of listings.

@@ -1,6 +1,7 @@
 //! Tests of the join service over TLS on the loopback interface, with a simulated cluster. Each
 //! machine has its own address.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Mutex;
@@ -341,10 +342,10 @@ impl TestService {
                 serde_json::from_value::<Operation>(operation).unwrap(),
             );
         }
-        assert!(matches!(
+        assert_matches!(
             store.create_state(&cluster_state).await,
             CommitResult::Committed(_)
-        ));
+        );
         let held = VolumeState::Held(Attachment {
             machine: "i-managers.m2".into(),
             attached: true,
@@ -481,10 +482,10 @@ impl TestService {
         let Versioned { version, mut value } =
             self.world.store.cluster_state().await.unwrap().unwrap();
         change(&mut value);
-        assert!(matches!(
+        assert_matches!(
             self.world.store.update_state(version, &value).await,
             CommitResult::Committed(_)
-        ));
+        );
     }
 
     /// Returns the logged refusals: member, code and message.
@@ -580,10 +581,10 @@ async fn ticket_use_is_committed_before_the_answer() {
         Nonce::new([1; 16]).hash()
     );
     // The same machine may repeat its request. Another one is refused.
-    assert!(matches!(
+    assert_matches!(
         service.ask(102, &request("managers.m2", M2, 1)).await,
         Answer::Granted(_)
-    ));
+    );
     assert_eq!(
         service.cluster_state().await,
         cluster_state,
@@ -754,10 +755,7 @@ async fn used_token_is_rotated_after_the_machine_joined() {
         request("workers.1", ("workers.1", 4), 2),
     );
     let answers = tokio::join!(service.ask(102, &manager), service.ask(7, &worker));
-    assert!(
-        matches!(answers, (Answer::Granted(_), Answer::Granted(_))),
-        "{answers:?}"
-    );
+    assert_matches!(answers, (Answer::Granted(_), Answer::Granted(_)));
     sleep(Duration::from_secs(5)).await;
     assert!(changed().is_empty(), "both are still joining");
     service
@@ -783,7 +781,7 @@ async fn used_token_is_rotated_after_the_machine_joined() {
         "only the managers' token, once"
     );
     // A machine that is still joining gets the new token.
-    assert!(matches!(service.ask(7, &worker).await, Answer::Granted(_)));
+    assert_matches!(service.ask(7, &worker).await, Answer::Granted(_));
     service
         .world
         .nodes
@@ -828,10 +826,7 @@ async fn machine_gets_only_the_secrets_of_its_setup() {
         ("other-address".to_owned(), true)
     );
     assert!(service.cluster_state().await.tokens_used.is_empty());
-    assert!(matches!(
-        service.ask(7, &worker(1)).await,
-        Answer::Granted(_)
-    ));
+    assert_matches!(service.ask(7, &worker(1)).await, Answer::Granted(_));
     let reported = service.all_events();
     assert!(
         reported.contains("got the secrets of its setup script: token")
@@ -844,10 +839,7 @@ async fn machine_gets_only_the_secrets_of_its_setup() {
 async fn ticket_gets_no_secrets_once_its_node_is_listed() {
     let service = TestService::begin().await;
     let worker = |nonce: u8| request("workers.1", ("workers.1", 4), nonce);
-    assert!(matches!(
-        service.ask(7, &worker(1)).await,
-        Answer::Granted(_)
-    ));
+    assert_matches!(service.ask(7, &worker(1)).await, Answer::Granted(_));
     service
         .world
         .nodes
@@ -944,10 +936,10 @@ async fn boot_report_is_stored_and_changes_nothing() {
     // The report is deleted once the machine joins.
     *service.world.leadership.lock().unwrap() = Leadership::Leader;
     service.world.wall.store(2000, Ordering::SeqCst);
-    assert!(matches!(
+    assert_matches!(
         service.ask(102, &request("managers.m2", M2, 1)).await,
         Answer::Granted(_)
-    ));
+    );
     assert_eq!(service.findings.all(), []);
 }
 
@@ -1050,10 +1042,10 @@ async fn ticket_lasts_ten_minutes_longer_than_the_start_timeout() {
         "too-late"
     );
     service.world.wall.store(expiry, Ordering::SeqCst);
-    assert!(matches!(
+    assert_matches!(
         service.ask(102, &request("managers.m2", M2, 1)).await,
         Answer::Granted(_)
-    ));
+    );
 }
 
 #[tokio::test]

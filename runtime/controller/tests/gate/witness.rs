@@ -1,6 +1,7 @@
 //! Records the requests of all controllers and the cluster states that the managers return, and
 //! compares them.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command};
@@ -91,7 +92,7 @@ impl Witness {
             .into_iter()
             .collect();
         let written = store.update_state(current.version, &first).await;
-        assert!(matches!(written, CommitResult::Committed(_)), "{written:?}");
+        assert_matches!(written, CommitResult::Committed(_));
 
         let directory = tempfile::tempdir().expect("a directory");
         let (sent, epochs) = (

@@ -4,6 +4,7 @@
 
 mod faults;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -327,13 +328,13 @@ async fn power_is_cut_only_after_the_timeout_and_within_a_lease() {
     };
 
     provider.set_shutdown_timeout(Duration::from_mins(1));
-    assert!(matches!(send_late().await, Outcome::NotSent(_)));
-    assert!(matches!(send().await, Outcome::Begun(_)));
-    assert!(matches!(send().await, Outcome::Refused(_)));
+    assert_matches!(send_late().await, Outcome::NotSent(_));
+    assert_matches!(send().await, Outcome::Begun(_));
+    assert_matches!(send().await, Outcome::Refused(_));
     assert_eq!(machines().await[0].state, MachineState::ShuttingDown);
 
     provider.set_shutdown_timeout(Duration::ZERO);
-    assert!(matches!(send_late().await, Outcome::NotSent(_)));
+    assert_matches!(send_late().await, Outcome::NotSent(_));
     assert_eq!(machines().await[0].state, MachineState::Running);
     assert_eq!(send().await, Outcome::Done);
     assert_eq!(machines().await, []);

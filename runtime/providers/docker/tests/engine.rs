@@ -1,5 +1,6 @@
 //! Tests of the provider with a real Docker Engine that go beyond the conformance tests.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -193,7 +194,7 @@ async fn incomplete_kitc_is_copied_again() {
         _ => Err(kit_model::Refusal::Expired),
     };
     let cut = provider.send(&world.uid, &call, &not_to_start).await;
-    assert!(matches!(cut, Outcome::NotSent(_)), "{cut:?}");
+    assert_matches!(cut, Outcome::NotSent(_));
     let machine = world.list().await.unfinished.remove(0);
     let id = machine.id.as_str();
     std::fs::write(directory.path().join("part"), "#!/bin/sh\nexit 1\n").expect("written");
@@ -430,8 +431,9 @@ async fn concurrent_requests_create_one_machine() {
         match outcome {
             Outcome::Done => assert_eq!(is_first, won),
             Outcome::Refused(error) => {
-                assert!(
-                    matches!(error.class, ErrorClass::Conflict | ErrorClass::NotYet),
+                assert_matches!(
+                    error.class,
+                    ErrorClass::Conflict | ErrorClass::NotYet,
                     "{error}"
                 );
             }

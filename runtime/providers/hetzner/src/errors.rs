@@ -87,6 +87,8 @@ impl ApiError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn refusal(status: u16, code: &str) -> CloudError {
@@ -107,8 +109,8 @@ mod tests {
             (404, ""),
         ] {
             let error = refusal(status, code);
-            assert!(matches!(error, CloudError::Unknown(_)), "{status}: {error}");
+            assert_matches!(error, CloudError::Unknown(_), "{status}: {error}");
         }
-        assert!(matches!(refusal(404, "not_found"), CloudError::NotFound(_)));
+        assert_matches!(refusal(404, "not_found"), CloudError::NotFound(_));
     }
 }

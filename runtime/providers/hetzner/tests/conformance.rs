@@ -1,6 +1,7 @@
 //! Runs the provider conformance tests, and those of Hetzner's own rules, with the lab's API:
 //! `tests/lab/hetzner start --no-machines`.
 
+use std::assert_matches;
 use std::io::Write as _;
 use std::net::{IpAddr, TcpStream};
 use std::sync::Arc;
@@ -289,7 +290,7 @@ async fn firewall_changes_in_place_but_the_subnet_does_not() {
 
     network["subnet"] = "10.20.11.0/24".into();
     let outcome = world.change("net", "Network", network).await;
-    assert!(matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
+    assert_matches!(outcome, Outcome::Refused(_));
 }
 
 #[tokio::test]

@@ -263,6 +263,8 @@ pub(crate) fn zone_of(location: String) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use serde_json::json;
 
     use super::*;
@@ -300,10 +302,10 @@ mod tests {
             json!({ "metadata": { "status": "Failure", "err": "Instance is protected" } });
         for body in [in_envelope, in_operation] {
             let error = result_of(body).unwrap_err();
-            assert!(matches!(error, CloudError::Refused(_)), "{error}");
+            assert_matches!(error, CloudError::Refused(_), "{error}");
             assert_eq!(error.to_string(), "Instance is protected");
         }
         let running = result_of(json!({ "metadata": { "status": "Running", "err": "" } }));
-        assert!(matches!(running, Err(CloudError::Unknown(_))));
+        assert_matches!(running, Err(CloudError::Unknown(_)));
     }
 }

@@ -1,5 +1,6 @@
 //! Rules of the simulated cloud.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use kit_model::{Action, ErrorClass, MachineState, Now, Outcome, Token, VolumeState};
@@ -369,10 +370,7 @@ fn docker_does_not_start_on_a_foreign_volume() {
     cluster.pass(MINUTE);
     let machine = cluster.cloud.machine(&machine).unwrap();
     assert_eq!(machine.engine, Engine::Dead);
-    assert!(matches!(
-        machine.finding,
-        Some(kit_model::BootReport::Refused(_))
-    ));
+    assert_matches!(machine.finding, Some(kit_model::BootReport::Refused(_)));
 }
 
 #[test]

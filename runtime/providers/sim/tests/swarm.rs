@@ -1,5 +1,6 @@
 //! Rules of the simulated Swarm, as measured on real Docker Engines.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,14 +37,11 @@ fn new_leader_is_elected_after_a_delay() {
     cluster.pass(Duration::from_secs(14));
     assert_eq!(cluster.cloud.leader(), None);
     let other = member(if first == 1 { 2 } else { 1 });
-    assert!(matches!(
-        cluster.cloud.leadership(&other),
-        Leadership::NoLeader(_)
-    ));
-    assert!(matches!(
+    assert_matches!(cluster.cloud.leadership(&other), Leadership::NoLeader(_));
+    assert_matches!(
         cluster.cloud.cluster_state(&other),
         Err(StoreError::Unavailable(_))
-    ));
+    );
     cluster.pass(Duration::from_secs(2));
     assert_ne!(cluster.leader(), first);
     let unknown = cluster
@@ -74,20 +72,20 @@ fn partitioned_leader_reads_old_state_only() {
     assert_eq!(cluster.cloud.leadership(&member(new)), Leadership::Leader);
     cluster.commit_creation(&member(9), 77);
     assert_ne!(cluster.epoch_at(new), cluster.epoch_at(old));
-    assert!(matches!(
+    assert_matches!(
         cluster.cloud.write_state(
             &member(old),
             Some(cluster_state.version),
             &cluster_state.value
         ),
         CommitResult::Unknown(_)
-    ));
+    );
     assert_eq!(cluster.epoch_at(new), 77);
     cluster.pass(Duration::from_secs(3));
-    assert!(matches!(
+    assert_matches!(
         cluster.cloud.leadership(&member(old)),
         Leadership::NoLeader(_)
-    ));
+    );
     mend_all(&mut cluster.cloud);
     cluster.pass(Duration::from_secs(5));
     assert_eq!(
@@ -106,14 +104,14 @@ fn next_leader_may_commit_a_timed_out_write() {
     cluster.inject(CloudFault::Cut(member(old)));
     let mut cluster_state = cluster.cloud.cluster_state(&member(old)).unwrap().unwrap();
     Arc::make_mut(&mut cluster_state.value).epoch.0 = 500;
-    assert!(matches!(
+    assert_matches!(
         cluster.cloud.write_state(
             &member(old),
             Some(cluster_state.version),
             &cluster_state.value
         ),
         CommitResult::Unknown(_)
-    ));
+    );
     cluster.pass(Duration::from_secs(16));
     let new = cluster.leader();
     assert_eq!(cluster.epoch_at(new), 500);
@@ -145,8 +143,9 @@ fn engine_retries_a_timed_out_write_for_a_while() {
             Some(cluster_state.version),
             &cluster_state.value,
         );
-        assert!(
-            matches!(result, CommitResult::Unknown(_)),
+        assert_matches!(
+            result,
+            CommitResult::Unknown(_),
             "it still claims to lead: {result:?}"
         );
         cluster.pass(Duration::from_millis(wait));
@@ -202,10 +201,10 @@ fn no_leader_without_a_majority() {
     );
     cluster.pass(5 * MINUTE);
     assert_eq!(cluster.cloud.leader(), None);
-    assert!(matches!(
+    assert_matches!(
         cluster.cloud.leadership(&member(last)),
         Leadership::NoLeader(_)
-    ));
+    );
     let other = (1..=3).find(|number| *number != last).unwrap();
     cluster.inject(CloudFault::Start(member(other)));
     cluster.pass(MINUTE);
@@ -271,10 +270,7 @@ fn erased_volume_with_state_is_not_formatted() {
         .iter()
         .find(|(address, _)| *address == member(number))
         .map(|(_, found)| found);
-    assert!(
-        matches!(found, Some(BootReport::Refused(_))),
-        "{findings:?}"
-    );
+    assert_matches!(found, Some(BootReport::Refused(_)), "{findings:?}");
     assert!(
         cluster
             .cloud
@@ -370,11 +366,9 @@ fn manager_is_removed_only_after_its_demotion() {
         force: false,
         node: dead.id.clone(),
     };
-    assert!(
-        matches!(
-            cluster.call_from(&from, "", remove.clone()),
-            Outcome::Refused(_)
-        ),
+    assert_matches!(
+        cluster.call_from(&from, "", remove.clone()),
+        Outcome::Refused(_),
         "it still votes"
     );
     let demote = |version| Action::SetRole {
@@ -382,11 +376,9 @@ fn manager_is_removed_only_after_its_demotion() {
         version,
         role: NodeRole::Worker,
     };
-    assert!(
-        matches!(
-            cluster.call_from(&from, "", demote(dead.version + 1)),
-            Outcome::Refused(_)
-        ),
+    assert_matches!(
+        cluster.call_from(&from, "", demote(dead.version + 1)),
+        Outcome::Refused(_),
         "out of sequence"
     );
     assert_eq!(
@@ -413,7 +405,7 @@ fn ready_node_is_not_removed() {
         .find(|node| node.manager.is_none())
         .unwrap();
     let from = Sender::Member(member(cluster.leader()));
-    assert!(matches!(
+    assert_matches!(
         cluster.call_from(
             &from,
             "",
@@ -423,7 +415,7 @@ fn ready_node_is_not_removed() {
             }
         ),
         Outcome::Refused(_)
-    ));
+    );
 }
 
 #[test]
@@ -453,10 +445,10 @@ fn thawed_leader_reports_itself_for_a_moment() {
     cluster.inject(CloudFault::Thaw(member(old)));
     assert_eq!(cluster.cloud.leadership(&member(old)), Leadership::Leader);
     cluster.pass(Duration::from_secs(2));
-    assert!(matches!(
+    assert_matches!(
         cluster.cloud.leadership(&member(old)),
         Leadership::Follower(Some(_))
-    ));
+    );
 }
 
 #[test]
@@ -482,10 +474,10 @@ fn machine_runs_without_docker() {
     let leader = cluster.leader();
     cluster.inject(CloudFault::FailDocker(member(leader)));
     assert!(cluster.cloud.machine_runs(&member(leader)));
-    assert!(matches!(
+    assert_matches!(
         cluster.cloud.leadership(&member(leader)),
         Leadership::Unknown(_)
-    ));
+    );
     cluster.pass(MINUTE);
     assert_ne!(cluster.leader(), leader);
 }

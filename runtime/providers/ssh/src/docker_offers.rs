@@ -144,6 +144,8 @@ impl SshProvider {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -152,9 +154,6 @@ mod tests {
         let missing = Offer::Missing("not offered".to_owned());
         assert_eq!(Offer::read(&output, false, false), missing);
         assert_eq!(Offer::read(&output, true, true), missing);
-        assert!(matches!(
-            Offer::read(&output, true, false),
-            Offer::Unknown(_)
-        ));
+        assert_matches!(Offer::read(&output, true, false), Offer::Unknown(_));
     }
 }

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -242,7 +243,7 @@ async fn unreachable_engine_gives_no_answer() {
             .send_request(QUERY_TIMEOUT, async |docker| docker.version().await)
             .await
             .unwrap_err();
-        assert!(matches!(error, EngineError::Silent(_)), "{error:?}");
+        assert_matches!(error, EngineError::Silent(_));
     }
 }
 

@@ -111,6 +111,8 @@ impl ManagerEngine {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use kit_model::{MAX_STATE_BYTES, RevisionId};
 
     use super::*;
@@ -191,7 +193,7 @@ mod tests {
             vec![reply(""), Reply::Incomplete],
         ] {
             let result = updated(answers).await;
-            assert!(matches!(result, CommitResult::Unknown(_)), "{result:?}");
+            assert_matches!(result, CommitResult::Unknown(_));
         }
     }
 
@@ -208,10 +210,10 @@ mod tests {
         let mut large = cluster_state("a");
         large.paused = Some("x".repeat(MAX_STATE_BYTES));
         let fake = FakeEngine::with_replies(Vec::new());
-        assert!(matches!(
+        assert_matches!(
             store(&fake).write_state(None, &large).await,
             CommitResult::Unknown(_)
-        ));
+        );
         assert!(fake.asked().is_empty());
     }
 
@@ -245,10 +247,7 @@ mod tests {
             Reply::Incomplete,
         ] {
             let result = read(silent).await;
-            assert!(
-                matches!(result, Err(StoreError::Unavailable(_))),
-                "{result:?}"
-            );
+            assert_matches!(result, Err(StoreError::Unavailable(_)));
         }
         assert_eq!(
             read(kept(3, r#"{"format":99,"new":true}"#)).await,

@@ -1,6 +1,7 @@
 //! Isolates, freezes or kills the Swarm leader, and records what each manager reports, with time
 //! limits.
 
+use std::assert_matches;
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -284,10 +285,7 @@ async fn isolated_leader_commits_nothing() {
     lab.cut(&address).await;
     // The old leader returns the last state that it knows, or an error.
     let known = manager.cluster_state().await;
-    assert!(
-        matches!(known, Ok(Some(_)) | Err(StoreError::Unavailable(_))),
-        "{known:?}"
-    );
+    assert_matches!(known, Ok(Some(_)) | Err(StoreError::Unavailable(_)));
     let committed = loses_its_lead(&lab, &claims, old, since, &base).await;
     let claimed = claims.let_go(old, since).await;
     say(&format!(
@@ -350,15 +348,14 @@ async fn killed_leader_is_replaced() {
     sleep(Duration::from_secs(1)).await;
     let since = claims.at();
     lab.kill(&address).await;
-    assert!(
-        matches!(manager.observe().await, Leadership::Unknown(_)),
+    assert_matches!(
+        manager.observe().await,
+        Leadership::Unknown(_),
         "no answer is unknown"
     );
-    assert!(
-        matches!(
-            manager.cluster_state().await,
-            Err(StoreError::Unavailable(_))
-        ),
+    assert_matches!(
+        manager.cluster_state().await,
+        Err(StoreError::Unavailable(_)),
         "the store is unavailable"
     );
     loses_its_lead(&lab, &claims, old, since, &base).await;
@@ -379,7 +376,7 @@ async fn write_without_answer_can_be_committed_later() {
     lab.cut(&address).await;
     let late = marked(&before.value, "late");
     let result = write(&manager, before.version, &late).await;
-    assert!(matches!(result, CommitResult::Unknown(_)), "{result:?}");
+    assert_matches!(result, CommitResult::Unknown(_));
     lab.mend().await;
     let deadline = Instant::now() + MAX_ELECTION * 2;
     let via = &lab.managers()[others(old)[0]].1;

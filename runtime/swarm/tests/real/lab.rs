@@ -4,6 +4,7 @@
 //! Needs root and a Docker Engine. Each test has a Swarm to itself. A child process removes the
 //! machines when this process ends, even if it is killed.
 
+use std::assert_matches;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -132,7 +133,7 @@ impl Machines {
         }
         let first = ClusterState::first(UID.into(), "sha256:0".into());
         let created = managers[0].1.create_state(&first).await;
-        assert!(matches!(created, CommitResult::Committed(_)), "{created:?}");
+        assert_matches!(created, CommitResult::Committed(_));
         Self {
             holder,
             open,

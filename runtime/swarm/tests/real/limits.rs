@@ -1,5 +1,6 @@
 //! Size limits and commit times of a real Swarm.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use kit_graph::sha256_hex;
@@ -35,10 +36,10 @@ async fn largest_state_and_revision_are_stored() {
     let used = cluster_state.to_bytes().unwrap().len() + r#","paused":"""#.len();
     cluster_state.paused = Some("x".repeat(MAX_STATE_BYTES - used));
     assert_eq!(cluster_state.to_bytes().unwrap().len(), MAX_STATE_BYTES);
-    assert!(matches!(
+    assert_matches!(
         store.update_state(version, &cluster_state).await,
         CommitResult::Committed(_)
-    ));
+    );
     assert_eq!(
         store.cluster_state().await.unwrap().unwrap().value,
         cluster_state

@@ -1,6 +1,7 @@
 //! A manager that lost its state and joined again leaves its old node, which still counts as a
 //! voter.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use kit_model::{
@@ -100,8 +101,9 @@ async fn rejoined_manager_leaves_stale_voter() {
         force: false,
         node: former.clone(),
     };
-    assert!(
-        matches!(sent(&manager, remove.clone()).await, Outcome::Refused(_)),
+    assert_matches!(
+        sent(&manager, remove.clone()).await,
+        Outcome::Refused(_),
         "a voter cannot be removed"
     );
     let demote = Action::SetRole {
@@ -155,12 +157,12 @@ async fn rejoined_manager_leaves_stale_voter() {
         .await
         .expect("readable")
         .expect("there is a head");
-    assert!(matches!(
+    assert_matches!(
         again
             .update_state(cluster_state.version, &cluster_state.value)
             .await,
         CommitResult::Committed(_)
-    ));
+    );
     let drain = |node: &Node, availability| Action::SetAvailability {
         node: node.id.clone(),
         version: node.version,

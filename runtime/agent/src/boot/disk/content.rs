@@ -119,6 +119,7 @@ fn is_blank(file: &mut File, length: u64) -> io::Result<bool> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::fs::OpenOptions;
     use std::os::unix::fs::FileExt as _;
 
@@ -146,9 +147,6 @@ mod tests {
         // The superblock is at 1024, and 1024 bytes long.
         file.write_all_at(&[0; 512], 1536).unwrap();
         let found = read(&path, None).unwrap().found;
-        assert!(
-            matches!(found, FoundDisk::DamagedSuperblock { .. }),
-            "{found:?}"
-        );
+        assert_matches!(found, FoundDisk::DamagedSuperblock { .. });
     }
 }

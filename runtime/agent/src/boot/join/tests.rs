@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::{Arc, Mutex};
 
@@ -195,10 +196,10 @@ async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
     let mut managers = Managers::with_answers(vec![elsewhere(None), welcome()]).await;
     managers.document.manager_ips = vec![ip(1)];
     managers.document.join.as_mut().unwrap().pin.ips = vec![ip(1), ip(2)];
-    assert!(matches!(
+    assert_matches!(
         managers.join_attempts().request_join().await,
         Ok(Answer::Granted(_))
-    ));
+    );
     assert_eq!(managers.asked(), [1, 2]);
     drop(managers);
 
@@ -206,42 +207,27 @@ async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
     let managers =
         Managers::with_answers(vec![elsewhere(None), elsewhere(Some(ip(77))), None]).await;
     let mut join_attempts = managers.join_attempts();
-    assert!(matches!(
-        join_attempts.request_join().await,
-        Err(NoAnswer::NotYet(_))
-    ));
+    assert_matches!(join_attempts.request_join().await, Err(NoAnswer::NotYet(_)));
     assert_eq!(managers.asked(), [1, 2]);
-    assert!(matches!(
-        join_attempts.request_join().await,
-        Err(NoAnswer::NotYet(_))
-    ));
+    assert_matches!(join_attempts.request_join().await, Err(NoAnswer::NotYet(_)));
     assert!(managers.asked().is_empty());
     tokio::time::sleep(RETRY_INTERVAL.0).await;
-    assert!(matches!(
-        join_attempts.request_join().await,
-        Err(NoAnswer::NotYet(_))
-    ));
+    assert_matches!(join_attempts.request_join().await, Err(NoAnswer::NotYet(_)));
     // The next pause is twice as long.
     tokio::time::sleep(RETRY_INTERVAL.0).await;
-    assert!(matches!(
-        join_attempts.request_join().await,
-        Err(NoAnswer::NotYet(_))
-    ));
+    assert_matches!(join_attempts.request_join().await, Err(NoAnswer::NotYet(_)));
     assert_eq!(managers.asked(), [1, 2]);
     drop(managers);
 
     // After a temporary error, the same nonce is sent again, also after a crash. A permanent
     // error ends the attempts.
     let managers = Managers::with_answers(vec![refused("no-machine", true), welcome()]).await;
-    assert!(matches!(
+    assert_matches!(
         managers.join_attempts().request_join().await,
         Err(NoAnswer::NotYet(_))
-    ));
+    );
     let mut again = managers.join_attempts();
-    assert!(matches!(
-        again.request_join().await,
-        Err(NoAnswer::NotYet(_))
-    ));
+    assert_matches!(again.request_join().await, Err(NoAnswer::NotYet(_)));
     assert!(
         again.last_reply.contains("(no-machine)"),
         "{}",
@@ -291,10 +277,7 @@ async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
         entry.pin.swarm = "another".to_owned();
     }
     let mut join_attempts = managers.join_attempts();
-    assert!(matches!(
-        join_attempts.request_join().await,
-        Err(NoAnswer::NotYet(_))
-    ));
+    assert_matches!(join_attempts.request_join().await, Err(NoAnswer::NotYet(_)));
     assert!(
         join_attempts
             .last_reply
@@ -311,10 +294,7 @@ async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
         entry.pin.ca = vec![kit_model::CaDigest::of_der(b"the former")];
     }
     let mut join_attempts = managers.join_attempts();
-    assert!(matches!(
-        join_attempts.request_join().await,
-        Err(NoAnswer::NotYet(_))
-    ));
+    assert_matches!(join_attempts.request_join().await, Err(NoAnswer::NotYet(_)));
     assert!(
         join_attempts
             .last_reply

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use kit_graph::{
@@ -166,7 +167,7 @@ fn overlay_pool_of_a_formed_swarm_cannot_change() {
         ..spec(&[("m1", "10.0.0.1", "20GiB")], pool)
     });
     let refused = commit(&state_of(&old), &old.revision, &old, &new);
-    assert!(matches!(refused, Err(ChangeRefused::OverlayPool { .. })));
+    assert_matches!(refused, Err(ChangeRefused::OverlayPool { .. }));
 }
 
 #[test]
@@ -208,10 +209,7 @@ fn members_keep_ip_and_volume() {
         );
     }
     let refused = commit(&state, &old.revision, &old, &crossed);
-    assert!(
-        matches!(refused, Err(ChangeRefused::IpCrossed { .. })),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(ChangeRefused::IpCrossed { .. }));
 }
 
 #[test]
@@ -314,10 +312,10 @@ fn provider_settings_cannot_change() {
     // A missing field differs from a value, but not from null.
     let mut nowhere = here.provider.clone();
     nowhere.properties.remove("region");
-    assert!(matches!(
+    assert_matches!(
         same_provider(&here.provider, &nowhere),
         Err(ChangeRefused::OtherCluster { .. })
-    ));
+    );
     let mut the_same = here.provider.clone();
     the_same
         .properties
@@ -328,10 +326,10 @@ fn provider_settings_cannot_change() {
 #[test]
 fn rollback_finds_revision_by_prefix() {
     let mut state = state_of(&three("small"));
-    assert!(matches!(
+    assert_matches!(
         rollback_target(&state, None),
         Err(ChangeRefused::NoSuchRevision { .. })
-    ));
+    );
     state.history = vec![
         RevisionId::from("sha256:aa11"),
         RevisionId::from("sha256:aa22"),
@@ -344,18 +342,18 @@ fn rollback_finds_revision_by_prefix() {
         rollback_target(&state, Some("sha256:aa2")),
         Ok(RevisionId::from("sha256:aa22"))
     );
-    assert!(matches!(
+    assert_matches!(
         rollback_target(&state, Some("aa")),
         Err(ChangeRefused::AmbiguousRevision { .. })
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         rollback_target(&state, Some("bb")),
         Err(ChangeRefused::NoSuchRevision { .. })
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         rollback_target(&state, Some("")),
         Err(ChangeRefused::NoSuchRevision { .. })
-    ));
+    );
 }
 
 #[test]
@@ -381,10 +379,10 @@ fn resume_ends_a_pause() {
         address: Some(Address::from("managers.m9")),
         ..Resume::default()
     };
-    assert!(matches!(
+    assert_matches!(
         resume(&state, &spec, &none),
         Err(ChangeRefused::NoSuchAddress { .. })
-    ));
+    );
     assert_eq!(
         pause(&destroy(&state, &BTreeSet::new()), "late"),
         Err(ChangeRefused::Destroying)
@@ -457,12 +455,9 @@ fn host_with_a_new_address_joins_again_if_a_quorum_keeps_its_own() {
     let change = |ends| commit(&state_of(&old), &old.revision, &old, &hosts(ends));
     let approvals = Vec::from_iter(change([1, 9, 3]).unwrap().approvals);
     assert_eq!(approvals, [Approval::Rejoin("managers.m2".into())]);
-    assert!(matches!(
+    assert_matches!(
         change([1, 9, 8]),
         Err(ChangeRefused::QuorumReaddressed { .. })
-    ));
-    assert!(matches!(
-        change([1, 3, 9]),
-        Err(ChangeRefused::IpCrossed { .. })
-    ));
+    );
+    assert_matches!(change([1, 3, 9]), Err(ChangeRefused::IpCrossed { .. }));
 }

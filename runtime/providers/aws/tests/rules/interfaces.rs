@@ -1,5 +1,6 @@
 //! Network interfaces with an Elastic IP, which outlive their machines.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use kit_model::{Action, Address, ErrorClass, MachineId, MachineState, Outcome};
@@ -102,10 +103,7 @@ async fn interface_creation_is_idempotent() {
     for call in ["CreateNetworkInterface", "AssociateAddress"] {
         fault(call, "InternalError", 500, true);
         let outcome = world.call(entry(&world, &elastic_ip)).await;
-        assert!(
-            matches!(outcome, Outcome::Unknown(_)),
-            "{call}: {outcome:?}"
-        );
+        assert_matches!(outcome, Outcome::Unknown(_), "{call}: {outcome:?}");
     }
     assert_eq!(world.call(entry(&world, &elastic_ip)).await, Outcome::Done);
     let seen = world.list().await;

@@ -1,5 +1,7 @@
 //! Network Load Balancers.
 
+use std::assert_matches;
+
 use kit_model::{Action, LoadBalancer, Outcome, TargetState};
 
 use crate::world::{World, by_hand, change, create, until};
@@ -45,8 +47,9 @@ async fn load_balancer_is_created_once_and_changes() {
             500,
             true,
         );
-        assert!(
-            matches!(world.call(first.clone()).await, Outcome::Unknown(_)),
+        assert_matches!(
+            world.call(first.clone()).await,
+            Outcome::Unknown(_),
             "{call}"
         );
     }
@@ -105,7 +108,7 @@ async fn interrupted_change_can_be_undone() {
         500,
         true,
     );
-    assert!(matches!(world.call(second).await, Outcome::Unknown(_)));
+    assert_matches!(world.call(second).await, Outcome::Unknown(_));
     assert!(
         world
             .list()

@@ -1,5 +1,6 @@
 //! Tests of launching, starting, stopping and rebooting machines.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use kit_graph::{Script, Value};
@@ -190,10 +191,7 @@ async fn first_available_instance_type_is_used() {
     none_left();
     fault("RunInstances", "InternalError", 500, true);
     let lost = of_types(&world, "a.3", &["t3.medium"]);
-    assert!(matches!(
-        world.call(lost.clone()).await,
-        Outcome::Unknown(_)
-    ));
+    assert_matches!(world.call(lost.clone()).await, Outcome::Unknown(_));
     // Repeat the call in the same process, and in another one without its state.
     assert_eq!(world.call(lost.clone()).await, Outcome::Done);
     assert_eq!(

@@ -10,6 +10,7 @@ mod volumes;
 #[path = "../world/mod.rs"]
 mod world;
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use kit_aws::{ErrorMeaning, known_codes};
@@ -121,10 +122,9 @@ async fn error_codes_have_documented_outcomes() {
             .await;
         match meaning {
             ErrorMeaning::AlreadySo => assert_eq!(outcome, Outcome::Done, "{code}"),
-            ErrorMeaning::Unknown => assert!(
-                matches!(outcome, Outcome::Unknown(_)),
-                "{code}: {outcome:?}"
-            ),
+            ErrorMeaning::Unknown => {
+                assert_matches!(outcome, Outcome::Unknown(_), "{code}: {outcome:?}")
+            }
             ErrorMeaning::Refused(expected) => assert_eq!(class(&outcome), (expected, code)),
         }
     }
@@ -153,10 +153,7 @@ async fn repeated_calls_create_nothing_twice() {
         for (_, call) in lost.iter().filter(|(of, _)| *of == address.as_str()) {
             fault(call, "InternalError", 500, true);
             let outcome = world.call(action.clone()).await;
-            assert!(
-                matches!(outcome, Outcome::Unknown(_)),
-                "{call}: {outcome:?}"
-            );
+            assert_matches!(outcome, Outcome::Unknown(_), "{call}: {outcome:?}");
         }
         assert_eq!(world.call(action).await, Outcome::Done, "{address}");
     }
@@ -187,8 +184,9 @@ async fn repeated_calls_create_nothing_twice() {
         (create_machine, "RunInstances"),
     ] {
         fault(call, "InternalError", 500, true);
-        assert!(
-            matches!(world.call(action.clone()).await, Outcome::Unknown(_)),
+        assert_matches!(
+            world.call(action.clone()).await,
+            Outcome::Unknown(_),
             "{call}"
         );
         // Another process, without the state of the first.

@@ -1,5 +1,6 @@
 //! Tests of networks with several zones, of existing ones, and of changes.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use kit_aws::AwsSource;
@@ -206,10 +207,10 @@ async fn firewall_changes_while_in_use() {
         "it is no creation"
     );
     fault("RevokeSecurityGroupIngress", "InternalError", 500, true);
-    assert!(matches!(
+    assert_matches!(
         world.call(change(after.clone(), true)).await,
         Outcome::Unknown(_)
-    ));
+    );
     assert_eq!(
         world.call(change(after, true)).await,
         Outcome::Done,

@@ -6,6 +6,7 @@
     reason = "each test file uses its own part of it"
 )]
 
+use std::assert_matches;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,10 +98,10 @@ impl TestCluster {
         cluster.size = size;
         cluster.create_manager(1, 0, true);
         let first = ClusterState::first(cluster.uid.clone(), "sha256:1".into());
-        assert!(matches!(
+        assert_matches!(
             cluster.cloud.write_state(&member(1), None, &first),
             CommitResult::Committed(_)
-        ));
+        );
         let volume = cluster.volume(1);
         assert_eq!(
             cluster.call("managers.m1", Action::MarkFormed { volume }),
@@ -291,7 +292,7 @@ impl TestCluster {
         let result = self
             .cloud
             .write_state(&via, Some(cluster_state.version), &next);
-        assert!(matches!(result, CommitResult::Committed(_)), "{result:?}");
+        assert_matches!(result, CommitResult::Committed(_));
     }
 
     pub fn list(&mut self) -> Inventory {

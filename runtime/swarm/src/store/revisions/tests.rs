@@ -1,5 +1,6 @@
 //! Tests of the store with a fake engine that keeps configs like a Swarm.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -280,14 +281,14 @@ async fn revisions_with_equal_name_prefix_differ() {
     let one = revision_of(b"one");
     let alike = RevisionId::new(format!("{}{}", &one.as_str()[..23], "0".repeat(48)));
     world.store.put_revision(&one, b"one").await.unwrap();
-    assert!(matches!(
+    assert_matches!(
         world.store.revision(&alike).await,
         Err(StoreError::NoRevision(_))
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         world.store.put_revision(&alike, b"two").await,
         Err(StoreError::Corrupt(_))
-    ));
+    );
     assert_eq!(world.store.revision(&one).await.unwrap().as_ref(), b"one");
 }
 
@@ -303,10 +304,10 @@ async fn old_unused_revisions_are_pruned() {
             .unwrap();
     }
     let cluster_state = ClusterState::first("contract".into(), revision_of(&bytes[0]));
-    assert!(matches!(
+    assert_matches!(
         world.store.create_state(&cluster_state).await,
         CommitResult::Committed(_)
-    ));
+    );
     world
         .store
         .put_revision(&revision_of(b"young"), b"young")
@@ -352,10 +353,10 @@ async fn revision_in_deletion_is_created_again() {
     world.edit(REVISIONS, |spec| {
         spec["Labels"][PENDING_DELETION_LABEL] = "".into()
     });
-    assert!(matches!(
+    assert_matches!(
         world.store.revision(&revision).await,
         Err(StoreError::NoRevision(_))
-    ));
+    );
     assert!(world.store.revisions().await.unwrap().is_empty());
     world.store.put_revision(&revision, b"one").await.unwrap();
     assert_eq!(
@@ -409,10 +410,7 @@ async fn ticket_key_is_created_once() {
     world.edit("kit-contract-tickets", |spec| {
         spec["Data"] = "c2hvcnQ=".into()
     });
-    assert!(matches!(
-        world.store.ticket_key().await,
-        Err(StoreError::Corrupt(_))
-    ));
+    assert_matches!(world.store.ticket_key().await, Err(StoreError::Corrupt(_)));
 }
 
 /// Managers with different versions of Kit use the same configs during an upgrade.
