@@ -5,8 +5,8 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 #[display("/v{major}.{minor}")]
 pub struct DockerApiVersion {
-    major: u32,
-    minor: u32,
+    pub major: usize,
+    pub minor: usize,
 }
 
 impl DockerApiVersion {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bollard::errors::Error;
 use bollard::models::SystemInfo;
-use bollard::{API_DEFAULT_VERSION, Docker};
+use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
 use http_body_util::{BodyExt as _, Full};
 use hyper::Request;
 use hyper::body::Bytes;
@@ -199,10 +199,18 @@ pub fn docker_client(
     version: Option<DockerApiVersion>,
 ) -> Result<Docker, Error> {
     let path = socket.to_string_lossy();
+    // Bollard also decides by this version how the output of a command is framed.
+    if let Some(version) = version {
+        let version = ClientVersion {
+            major_version: version.major,
+            minor_version: version.minor,
+        };
+        return Docker::connect_with_unix(&path, timeout_s, &version);
+    }
+    // Bollard 0.22 takes a socket's path only together with a version.
     let docker = Docker::connect_with_unix(&path, timeout_s, API_DEFAULT_VERSION)?;
-    // Bollard 0.21 drops the version that it is given.
-    Ok(docker.with_request_modifier(move |mut request| {
-        if let Ok(uri) = DockerApiVersion::set_in_url(version, &request.uri().to_string()).parse() {
+    Ok(docker.with_request_modifier(|mut request| {
+        if let Ok(uri) = DockerApiVersion::set_in_url(None, &request.uri().to_string()).parse() {
             *request.uri_mut() = uri;
         }
         request

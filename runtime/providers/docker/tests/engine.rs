@@ -787,7 +787,11 @@ async fn engine_proxy_connects_to_machine() {
     world
         .docker(&["exec", id.as_str(), "systemctl", "start", "docker"])
         .expect("the machine's engine");
-    let name = crate::world::docker(&through, &["info", "-f", "{{.Name}}"]);
+    // `docker info` succeeds even if the engine does not answer.
+    let name = crate::world::docker(
+        &through,
+        &["info", "-f", "{{.Name}}{{range .ServerErrors}}{{.}}{{end}}"],
+    );
     assert_eq!(name.as_deref(), Some("managers-m1"));
     // Large answers are complete, and concurrent connections are independent.
     let asked: Vec<_> = (0..8)
