@@ -58,7 +58,7 @@ pub(crate) fn escape_all(params: &mut Value) {
 
 fn escape(url: &str) -> String {
     let encoded = utf8_percent_encode(url, FORBIDDEN).to_string();
-    // A percent sign that begins no escape stands for itself.
+    // Encodes each percent sign that is not followed by two hexadecimal digits.
     let mut pieces = encoded.split('%');
     let mut escaped = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
