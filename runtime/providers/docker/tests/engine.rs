@@ -553,8 +553,10 @@ async fn deletion_of_running_machine_can_be_repeated() {
         cloud_at(&world.host),
         world.list().await.machines.remove(0).id,
     );
-    let machines = cloud.machines(Scope::Machine(&id)).await.unwrap();
-    let result = cloud.delete(Object::Machine(&machines[0])).await;
+    // The listing has all containers of the engine, also those of concurrent tests.
+    let machines = cloud.machines(Scope::All).await.unwrap();
+    let machine = machines.iter().find(|machine| machine.id == id).unwrap();
+    let result = cloud.delete(Object::Machine(machine)).await;
     assert!(
         matches!(&result, Err(CloudError::Refused(error)) if error.class == ErrorClass::NotYet),
         "{result:?}"
