@@ -15,7 +15,7 @@ jobs:
   check:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           fetch-depth: 2 # the merge commit, and the target branch as its first parent
       - name: Install kitc
@@ -43,7 +43,7 @@ jobs:
     outputs:
       expect: ${{ steps.plan.outputs.expect }}
     steps:
-      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - id: plan
         run: |
           kitc plan "$ENVIRONMENT" --policy policies | tee plan.txt
@@ -59,5 +59,5 @@ jobs:
       KIT_PARAM_WEBHOOK: ${{ secrets.WEBHOOK }}
       EXPECT: ${{ needs.plan.outputs.expect }}
     steps:
-      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - run: kitc apply "$ENVIRONMENT" --policy policies --expect "$EXPECT" --yes
