@@ -48,6 +48,9 @@ jobs:
           path: /var/tmp/kit-lab/drills
           run-id: ${{ needs.record.outputs.run }}
           github-token: ${{ github.token }}
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@f457c30a868e4760d3a6fcea5f25dc655b8edf39 # v3.2.1
         with:
           init-shell: none
