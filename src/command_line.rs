@@ -45,6 +45,16 @@ pub(crate) struct CommandLine {
     pub(crate) command: Option<Command>,
 }
 
+/// Arguments of a command that needs the feature `full`. Other builds do not compile its module.
+macro_rules! if_full {
+    ($arguments:ty) => {
+        cfg_select! {
+            feature = "full" => { Deferred<$arguments> }
+            _ => { Deferred<commands::left_out::LeftOut> }
+        }
+    };
+}
+
 /// Subcommands. Each is defined in the module of its name.
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -61,78 +71,78 @@ pub(crate) enum Command {
     Test(Deferred<commands::test::Test>),
 
     /// Show the changes between two versions of the files, without a cluster
-    Diff(Deferred<commands::diff::Diff>),
+    Diff(if_full!(commands::diff::Diff)),
 
     /// Fetch and pin the remote modules that a file uses
     Lock(Deferred<commands::lock::Lock>),
 
     /// Take over a running Swarm
-    Import(Deferred<commands::import::Import>),
+    Import(if_full!(commands::import::Import)),
 
     /// Print the resource graph of a file as JSON
     Compile(Deferred<commands::compile::Compile>),
 
     /// Browse the data sources, or write a snapshot of them
-    Metadata(Deferred<commands::metadata::Metadata>),
+    Metadata(if_full!(commands::metadata::Metadata)),
 
     /// Print IAM policies, or export a CloudFormation template
-    Aws(Deferred<commands::aws::Aws>),
+    Aws(if_full!(commands::aws::Aws)),
 
     /// Show the changes that applying a file would make
-    Plan(Deferred<commands::plan::Plan>),
+    Plan(if_full!(commands::plan::Plan)),
 
     /// Create or change a cluster and wait until it is up to date
-    Apply(Deferred<commands::apply::Apply>),
+    Apply(if_full!(commands::apply::Apply)),
 
     /// Commit an earlier revision again
-    Rollback(Deferred<commands::rollback::Rollback>),
+    Rollback(if_full!(commands::rollback::Rollback)),
 
     /// Pause changes and repairs until `kitc resume`
-    Pause(Deferred<commands::pause::Pause>),
+    Pause(if_full!(commands::pause::Pause)),
 
     /// End a pause, or retry after repeated failures
-    Resume(Deferred<commands::resume::Resume>),
+    Resume(if_full!(commands::resume::Resume)),
 
     /// Move the tasks of a node to other nodes, and give it no new ones
-    Drain(Deferred<commands::drain::Drain>),
+    Drain(if_full!(commands::drain::Drain)),
 
     /// Open a shell on a machine, run a command there, or show its logs
-    Ssh(Deferred<commands::ssh::Ssh>),
+    Ssh(if_full!(commands::ssh::Ssh)),
 
     /// Run a command in a task of a service, on any node
-    Exec(Deferred<commands::exec::Exec>),
+    Exec(if_full!(commands::exec::Exec)),
 
     /// Run Docker's client against a manager
-    Docker(Deferred<commands::docker::Docker>),
+    Docker(if_full!(commands::docker::Docker)),
 
     /// Replace a member's machine, its volume or its Swarm node
-    Replace(Deferred<commands::replace::Replace>),
+    Replace(if_full!(commands::replace::Replace)),
     /// Patch and reboot hosts, with the drains and quorum rules of an update
-    Reboot(Deferred<commands::reboot::Reboot>),
+    Reboot(if_full!(commands::reboot::Reboot)),
 
     /// Restore a service, a member that has lost its disk, or the whole cluster
-    Restore(Deferred<commands::restore::Restore>),
+    Restore(if_full!(commands::restore::Restore)),
 
     /// Take, list or check backups of the Swarm and of the data of services
-    Backup(Deferred<commands::backup::Backup>),
+    Backup(if_full!(commands::backup::Backup)),
 
     /// Recover a cluster that has lost its quorum
-    Recover(Deferred<commands::recover::Recover>),
+    Recover(if_full!(commands::recover::Recover)),
 
     /// Destroy a cluster; volumes are kept unless you list them
-    Destroy(Deferred<commands::destroy::Destroy>),
+    Destroy(if_full!(commands::destroy::Destroy)),
 
     /// Install this version of kitc on all managers and hosts, one at a time
-    Upgrade(Deferred<commands::upgrade::Upgrade>),
+    Upgrade(if_full!(commands::upgrade::Upgrade)),
 
     /// Show the health of a cluster, its problems and its nodes
-    Status(Deferred<commands::status::Status>),
+    Status(if_full!(commands::status::Status)),
 
     /// List the revisions of a cluster and their changes
-    History(Deferred<commands::history::History>),
+    History(if_full!(commands::history::History)),
 
     /// Show the events of a cluster's controllers
-    Events(Deferred<commands::events::Events>),
+    Events(if_full!(commands::events::Events)),
 
     /// Simulate a cluster in virtual time, or inject faults into a running simulated one
     Simulate(Deferred<commands::simulate::SimulateOrInject>),
@@ -142,15 +152,15 @@ pub(crate) enum Command {
 
     /// Boot a machine of a cluster; machines run this themselves
     #[command(hide = true)]
-    Boot(Deferred<commands::boot::Boot>),
+    Boot(if_full!(commands::boot::Boot)),
 
     /// Answer requests on a host; Kit runs this itself over SSH
     #[command(hide = true)]
-    Host(Deferred<commands::boot::Host>),
+    Host(if_full!(commands::boot::Host)),
 
     /// Run the language server; editors start it themselves
     #[command(hide = true)]
-    Lsp(Deferred<commands::lsp::Lsp>),
+    Lsp(if_full!(commands::lsp::Lsp)),
 }
 
 /// Subcommands by topic, in the order of the help. A test checks that none is missing.

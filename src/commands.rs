@@ -1,39 +1,67 @@
 //! One module for each command. A command parses its arguments, calls a library and prints.
 
+#[cfg(feature = "full")]
 pub(crate) mod apply;
+#[cfg(feature = "full")]
 #[cfg_attr(not(feature = "aws"), path = "commands/without_aws.rs")]
 pub(crate) mod aws;
+#[cfg(feature = "full")]
 pub(crate) mod backup;
+#[cfg(feature = "full")]
 pub(crate) mod boot;
 pub(crate) mod check;
 pub(crate) mod compile;
+#[cfg(feature = "full")]
 pub(crate) mod destroy;
+#[cfg(feature = "full")]
 pub(crate) mod diff;
+#[cfg(feature = "full")]
 pub(crate) mod docker;
+#[cfg(feature = "full")]
 pub(crate) mod drain;
+#[cfg(feature = "full")]
 pub(crate) mod events;
+#[cfg(feature = "full")]
 pub(crate) mod exec;
 pub(crate) mod explain;
 pub(crate) mod fmt;
+#[cfg(feature = "full")]
 pub(crate) mod history;
+#[cfg(feature = "full")]
 pub(crate) mod import;
 pub(crate) mod init;
+#[cfg(not(feature = "full"))]
+pub(crate) mod left_out;
 pub(crate) mod lock;
+#[cfg(feature = "full")]
 pub(crate) mod lsp;
+#[cfg(feature = "full")]
 pub(crate) mod metadata;
+#[cfg(feature = "full")]
 pub(crate) mod pause;
+#[cfg(feature = "full")]
 pub(crate) mod plan;
+#[cfg(feature = "full")]
 pub(crate) mod reboot;
+#[cfg(feature = "full")]
 pub(crate) mod recover;
+#[cfg(feature = "full")]
 pub(crate) mod replace;
+#[cfg(feature = "full")]
 pub(crate) mod restore;
+#[cfg(feature = "full")]
 pub(crate) mod resume;
+#[cfg(feature = "full")]
 pub(crate) mod rollback;
+#[cfg(feature = "full")]
 pub(crate) mod sim;
 pub(crate) mod simulate;
+#[cfg(feature = "full")]
 pub(crate) mod ssh;
+#[cfg(feature = "full")]
 pub(crate) mod status;
 pub(crate) mod test;
+#[cfg(feature = "full")]
 pub(crate) mod upgrade;
 
 use std::pin::Pin;
@@ -41,11 +69,6 @@ use std::pin::Pin;
 use crate::command_line::{Command, CommandLine, definition};
 use crate::output::log;
 use crate::{Console, Exit, Failure, codes, state_directory};
-
-/// Returns the error for a command that needs the feature `full`.
-fn not_in_this_build() -> Failure {
-    Failure::wrong_usage(codes::WRONG_USAGE, kit_system::BUILT_TO_SIMULATE)
-}
 
 /// Runs a command. Those that reach a cluster share one event loop, on this thread; those for files
 /// need none.
@@ -79,13 +102,15 @@ pub(crate) fn run(arguments: CommandLine, console: &mut Console) -> Result<Exit,
         Command::Fmt(command) => return command.0.run(console),
         Command::Lock(command) => return command.0.run(console),
         Command::Compile(command) => return command.0.run(console),
-        Command::Diff(command) => return command.0.run(console),
         Command::Simulate(command) => return command.0.run(console),
         Command::Test(command) => return command.0.run(console),
         Command::Explain(command) => return command.0.run(console),
+        #[cfg(feature = "full")]
+        Command::Diff(command) => return command.0.run(console),
+        #[cfg(feature = "full")]
         Command::Lsp(command) => return command.0.run(),
+        #[cfg(feature = "full")]
         Command::Metadata(command) => return command.0.run(console),
-        _ if cfg!(not(feature = "full")) => return Err(not_in_this_build()),
         Command::Import(command) => Box::pin(command.0.run(console)),
         Command::Aws(command) => Box::pin(command.0.run(console)),
         Command::Plan(command) => Box::pin(command.0.run(console)),
@@ -108,7 +133,10 @@ pub(crate) fn run(arguments: CommandLine, console: &mut Console) -> Result<Exit,
         Command::History(command) => Box::pin(command.0.run(console)),
         Command::Events(command) => Box::pin(command.0.run(console)),
         Command::Boot(command) => Box::pin(command.0.run(console)),
+        #[cfg(feature = "full")]
         Command::Host(command) => Box::pin(command.0.run()),
+        #[cfg(not(feature = "full"))]
+        _ => return Err(left_out::refusal()),
     };
     block_on(work)
 }

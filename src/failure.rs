@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 
-use kit_agent::BootError;
 use kit_lang::Code;
 use kit_system::OperatorError;
 
@@ -80,8 +79,9 @@ impl From<OperatorError> for Failure {
     }
 }
 
-impl From<BootError> for Failure {
-    fn from(error: BootError) -> Self {
+#[cfg(feature = "full")]
+impl From<kit_agent::BootError> for Failure {
+    fn from(error: kit_agent::BootError) -> Self {
         OperatorError::from(error).into()
     }
 }

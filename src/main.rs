@@ -1,8 +1,12 @@
 //! The `kitc` command-line tool. `commands` has one module for each command; the others are what
 //! commands share.
 
+// Modules that all commands share have parts that only those for clusters use.
+#![cfg_attr(not(feature = "full"), allow(dead_code, unused_imports))]
+
 use std::process::ExitCode;
 
+#[cfg(feature = "full")]
 mod cluster;
 mod codes;
 mod command_line;
@@ -12,12 +16,15 @@ mod exit;
 mod failure;
 mod files;
 mod input;
+#[cfg(feature = "full")]
 mod interrupt;
 mod output;
 mod panic_handler;
+#[cfg(feature = "full")]
 mod plugins;
 mod providers;
 mod state_directory;
+#[cfg(feature = "full")]
 mod status_server;
 
 // Nearly all modules use these three, and import them from here.

@@ -2,18 +2,19 @@
 
 use kit_provider::Registry;
 
+#[cfg(not(feature = "full"))]
+use crate::commands::left_out::BUILT_TO_SIMULATE;
+
 /// Message of a build without EC2.
 #[cfg(not(feature = "aws"))]
 pub(crate) const BUILT_WITHOUT_EC2: &str = "this kitc was built without EC2: run `cargo install --locked --path . --features aws` in a clone of Kit's repository";
 
 /// One line registers a provider.
+#[cfg(feature = "full")]
 pub(crate) static PROVIDERS: Registry = Registry {
     providers: &[
-        #[cfg(feature = "full")]
         kit_docker::DEFINITION,
-        #[cfg(feature = "full")]
         kit_hetzner::DEFINITION,
-        #[cfg(feature = "full")]
         kit_incus::DEFINITION,
         kit_ssh::DEFINITION,
         crate::plugins::DEFINITION,
@@ -23,11 +24,19 @@ pub(crate) static PROVIDERS: Registry = Registry {
     left_out: &[
         #[cfg(not(feature = "aws"))]
         ("aws", BUILT_WITHOUT_EC2),
-        #[cfg(not(feature = "full"))]
-        ("docker", kit_system::BUILT_TO_SIMULATE),
-        #[cfg(not(feature = "full"))]
-        ("hetzner", kit_system::BUILT_TO_SIMULATE),
-        #[cfg(not(feature = "full"))]
-        ("incus", kit_system::BUILT_TO_SIMULATE),
+    ],
+};
+
+/// The simulator needs no provider.
+#[cfg(not(feature = "full"))]
+pub(crate) static PROVIDERS: Registry = Registry {
+    providers: &[],
+    left_out: &[
+        ("aws", BUILT_WITHOUT_EC2),
+        ("docker", BUILT_TO_SIMULATE),
+        ("hetzner", BUILT_TO_SIMULATE),
+        ("incus", BUILT_TO_SIMULATE),
+        (kit_graph::PLUGIN, BUILT_TO_SIMULATE),
+        ("ssh", BUILT_TO_SIMULATE),
     ],
 };

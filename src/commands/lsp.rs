@@ -1,6 +1,10 @@
 //! `kitc lsp`: the language server for editors.
 
+use std::path::PathBuf;
+
 use clap::Args;
+use kit_lsp::{Ended, Pages};
+use kit_model::Kitc;
 
 use crate::{Exit, Failure};
 
@@ -21,11 +25,7 @@ pub(crate) struct Lsp {
 
 impl Lsp {
     /// Runs until the editor disconnects.
-    #[cfg(feature = "full")]
     pub(crate) fn run(self) -> Result<Exit, Failure> {
-        use kit_lsp::{Ended, Pages};
-        use kit_model::Kitc;
-
         match kit_lsp::stdio(Pages::new(cache())) {
             Ended::Properly => Ok(Exit::Success),
             Ended::Abruptly(why) => Err(Failure::new(
@@ -38,18 +38,10 @@ impl Lsp {
             ))),
         }
     }
-
-    #[cfg(not(feature = "full"))]
-    pub(crate) fn run(self) -> Result<Exit, Failure> {
-        Err(super::not_in_this_build())
-    }
 }
 
 /// Returns the directory for files that editors open. Each version of kitc has its own.
-#[cfg(feature = "full")]
-fn cache() -> Option<std::path::PathBuf> {
-    use std::path::PathBuf;
-
+fn cache() -> Option<PathBuf> {
     let configured = std::env::var_os("XDG_CACHE_HOME")
         .map(PathBuf::from)
         .filter(|path| path.is_absolute());

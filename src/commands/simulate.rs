@@ -22,7 +22,6 @@ use kit_simulator::{
 use parking_lot::Mutex;
 
 use self::search::Coverage;
-use super::sim::Verb;
 use crate::input::Input;
 use crate::input::arguments::{Expected, InputArgs, shell_word};
 use crate::output::formats::{Format, counted};
@@ -45,16 +44,18 @@ const MAX_SHOWN: usize = 10;
 pub(crate) struct SimulateOrInject {
     #[command(flatten)]
     simulate: Simulate,
+    #[cfg(feature = "full")]
     #[command(subcommand)]
-    verb: Option<Verb>,
+    verb: Option<super::sim::Verb>,
 }
 
 impl SimulateOrInject {
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        match self.verb {
-            Some(verb) => verb.run(self.simulate.file, console),
-            None => self.simulate.run(console),
+        #[cfg(feature = "full")]
+        if let Some(verb) = self.verb {
+            return verb.run(self.simulate.file, console);
         }
+        self.simulate.run(console)
     }
 }
 

@@ -1,5 +1,6 @@
 //! `kitc test`: runs the tests in files, without a network, or the conformance tests of a plugin.
 
+#[cfg(feature = "full")]
 mod conformance;
 mod test_files;
 
@@ -106,10 +107,13 @@ impl Test {
         Ok(Exit::problem_if(totals.failed + totals.wrong_files > 0))
     }
 
+    #[cfg(not(feature = "full"))]
+    fn test_plugin(self, _: &mut Console) -> Result<Exit, Failure> {
+        Err(super::left_out::refusal())
+    }
+
+    #[cfg(feature = "full")]
     fn test_plugin(self, console: &mut Console) -> Result<Exit, Failure> {
-        if cfg!(not(feature = "full")) {
-            return Err(super::not_in_this_build());
-        }
         let input = match &self.files[..] {
             [file] if !file.is_dir() => Input::new(file.clone(), self.input_args),
             _ => {

@@ -532,6 +532,16 @@ fn tests_change_no_features_of_libraries() {
     );
 }
 
+/// All code for clusters uses kit-swarm. It would be a quarter of the README's first command.
+#[test]
+fn build_without_default_features_has_no_code_for_clusters() {
+    let command = "tree --locked -p kitc --no-default-features --edges normal --prefix none";
+    let tree = answer_of(env!("CARGO"), &Vec::from_iter(command.split(' ')));
+    let tree = String::from_utf8(tree).expect("UTF-8");
+    assert!(tree.contains("\nkit-simulator "), "{tree}");
+    assert!(!tree.contains("\nkit-swarm "), "{tree}");
+}
+
 /// Cargo does not look for the tests of a crate with `autotests = false`.
 #[test]
 fn test_programs_list_all_their_files() {

@@ -1,6 +1,5 @@
 //! Backups of the Swarm.
 
-#[cfg_attr(not(feature = "encryption"), path = "backup/without_encryption.rs")]
 pub(crate) mod encryption;
 pub(crate) mod restore;
 mod snapshots;

@@ -40,9 +40,6 @@ pub mod tls;
 
 pub use error::{AnyError, OperatorError, PathError, ResultExt, root_cause};
 
-/// Message of a build with `--no-default-features`, for each part that it lacks.
-pub const BUILT_TO_SIMULATE: &str = "this kitc was built with --no-default-features, which leaves out clusters, cloud providers and the language server: in Kit's source directory, run `cargo install --locked --path .`";
-
 /// Returns an event loop for this thread, with I/O and timers.
 ///
 /// # Errors

@@ -10,7 +10,7 @@ use kit_lang::SourceId;
 
 use crate::cluster::ClusterArgs;
 use crate::cluster::committed::Committed;
-use crate::commands::{block_on, not_in_this_build};
+use crate::commands::block_on;
 use crate::input::Input;
 use crate::input::arguments::InputArgs;
 use crate::input::load::{cluster_file, load_program};
@@ -56,15 +56,13 @@ impl ScopeArgs {
         self.input_args
             .check_unused()
             .map_err(|failure| failure.with_help("add --file FILE"))?;
-        match (cfg!(feature = "full"), self.cluster_args.is_given()) {
-            (true, true) => block_on(async {
-                let operator = self.cluster_args.operator().await?;
-                Ok(Scope::of(operator.last_known_graph().await?))
-            }),
-            (true, false) => block_on(async { Ok(self.of_this_machine(console).await) }),
-            (false, true) => Err(not_in_this_build()),
-            (false, false) => Ok(Scope::Library),
-        }
+        block_on(async {
+            if !self.cluster_args.is_given() {
+                return Ok(self.of_this_machine(console).await);
+            }
+            let operator = self.cluster_args.operator().await?;
+            Ok(Scope::of(operator.last_known_graph().await?))
+        })
     }
 
     /// Never fails: `aws/instance` must answer on a worker too, and before a Swarm exists.

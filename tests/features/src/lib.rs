@@ -2,6 +2,5 @@
 
 // Cargo warns of a dependency that the code does not name.
 use {
-    age as _, jsonschema as _, nix as _, proptest as _, rcgen as _, stateright as _, tokio as _,
-    trycmd as _,
+    jsonschema as _, nix as _, proptest as _, rcgen as _, stateright as _, tokio as _, trycmd as _,
 };

@@ -7,7 +7,6 @@ pub(crate) mod guard;
 mod key;
 mod pruning;
 mod revisions;
-#[cfg_attr(not(feature = "encryption"), path = "without_encryption.rs")]
 mod seal_key;
 mod sealed;
 mod secrets;

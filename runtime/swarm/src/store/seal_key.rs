@@ -2,20 +2,14 @@
 
 use age::pq::{Identity, Recipient};
 use age::secrecy::ExposeSecret as _;
-use kit_model::StoreError;
 use zeroize::Zeroizing;
-
-/// Fails in a build without encryption.
-pub(super) fn require() -> Result<(), StoreError> {
-    Ok(())
-}
 
 /// Private key of a seal.
 pub(crate) struct SealKey(Identity);
 
 impl SealKey {
-    pub(super) fn generate() -> Result<Self, StoreError> {
-        Ok(Self(Identity::generate()))
+    pub(super) fn generate() -> Self {
+        Self(Identity::generate())
     }
 
     /// Reads the result of [`Self::text`]. None if the bytes are not a key.

@@ -55,7 +55,6 @@ impl ManagerEngine {
         let created = match self.seal_recipient().await? {
             None => self.engine.create_config(name, labels, data).await?,
             Some(recipient) => {
-                seal_key::require()?;
                 let data = seal_key::encrypt(&recipient, data).ok_or_else(|| {
                     let seal = self.names.seal();
                     StoreError::Corrupt(format!("secret {seal} has no valid {RECIPIENT_LABEL}"))
@@ -116,7 +115,7 @@ impl ManagerEngine {
                 None => {
                     // This fails if no manager could read the seal.
                     search_raft_files(|_| None).await?;
-                    SealKey::generate()?
+                    SealKey::generate()
                 }
             };
             let data = Zeroizing::new(self.seal_marker() + &identity.text());
@@ -173,7 +172,6 @@ impl ManagerEngine {
     ///
     /// The first call stores a copy, because autolock makes the Raft files unreadable.
     async fn seal_identity(&self) -> Result<Option<SealKey>, StoreError> {
-        seal_key::require()?;
         let path = Path::new(ENGINE_STATE).join("kit").join(self.names.seal());
         let copy = atomic_file::read_limited(&path, IDENTITY_BYTES).unwrap_or_default();
         let copy = copy.and_then(|bytes| SealKey::parse(&bytes));
@@ -224,14 +222,13 @@ fn find_identity(data: &[u8], marker: &str, recipient: &str) -> Option<SealKey> 
         .find(|identity| identity.recipient() == recipient)
 }
 
-#[cfg(feature = "encryption")]
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn only_the_key_of_the_seal_is_found() {
-        let [other, own] = [SealKey::generate(), SealKey::generate()].map(Result::unwrap);
+        let [other, own] = [SealKey::generate(), SealKey::generate()];
         let entry = |key: &SealKey| format!("\0seal={}\0", *key.text());
         let recipient = own.recipient();
         let find = |data: String| {
