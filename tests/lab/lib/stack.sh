@@ -52,9 +52,27 @@ start_client() {
   client+=($!)
 }
 
+# Kills a machine. The proxy has one replica, which Docker may have placed there: then it may fail until it has answered again.
+kill_machine() { # CONTAINER COMMAND... : the command kills the container
+  local task killed
+  task=$(docker exec "$1" docker ps -qf name=shop_proxy)
+  # A round of the client takes up to 2 s.
+  excused_from=$((EPOCHSECONDS - 2))
+  "${@:2}" "$1" >/dev/null
+  killed=$EPOCHREALTIME
+  [ -n "$task" ] || return 0
+  within 300 proxy_has_answered_since "$killed" || fail "the proxy does not return"
+  excused_until=$EPOCHREALTIME
+  row "the proxy was on the killed machine, and is back" "$((EPOCHSECONDS - ${killed%.*}))"
+}
+proxy_has_answered_since() { awk -v since="$1" '$2 + 0 > since && /"proxy": \["/ { found = 1 } END { exit !found }' rounds; }
+
 # Prints the rounds of the client in which a service other than the database had no answer, or in which a machine lost a request
-# without notice. The file `excused` may have a command of sed that renames what may fail in some rounds.
-failed_rounds() { sed "$(cat excused 2>/dev/null)" rounds | grep -E '"(web|proxy|agent)": \[\]|"lost": \["'; }
+# without notice.
+failed_rounds() {
+  awk -v from="${excused_from:-0}" -v until="${excused_until:-0}" '$2 + 0 >= from && $2 + 0 <= until { sub(/"proxy"/, "\"excused\"") } 1' rounds |
+    grep -E '"(web|proxy|agent)": \[\]|"lost": \["'
+}
 
 # note TEXT : records an event for the picture.
 note() { printf '{"time": %s, "note": "%s"}\n' "$(date +%s.%3N)" "$1" >>notes; }
