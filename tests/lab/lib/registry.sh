@@ -2,10 +2,10 @@
 # Sourced by scripts that need a registry with a password: Debian's docker-registry with TLS and its own CA. All files are in $registry_dir;
 # "password" has the password of the user "puller".
 
-registry_pid='' registry_dir=''
+registry_pid='' registry_dir='' registry_ip=''
 
 start_registry() { # DIRECTORY IP : listens on port 5000 of this host, which machines reach at IP
-  registry_dir=$1
+  registry_dir=$1 registry_ip=$2
   apt_need docker-registry=docker-registry openssl=openssl
   mkdir -p "$registry_dir/data"
   head -c 24 /dev/urandom | base64 | tr '+/' 'xy' | tr -d '\n' >"$registry_dir/password"
@@ -26,11 +26,12 @@ serve_registry() { # with the current password in the file
     <"$registry_dir/password" >"$registry_dir/htpasswd"
   docker-registry serve "$registry_dir/config.yml" >>"$registry_dir/log" 2>&1 </dev/null &
   registry_pid=$!
-  for _ in $(seq 50); do
-    [ "$(curl -sk -o /dev/null -w '%{http_code}' https://127.0.0.1:5000/v2/)" != 401 ] || return 0
-    sleep 0.1
-  done
-  die "the registry does not listen: $(tail -n 3 "$registry_dir/log")"
+  LAB_POLL_S=0.1 within 15 registry_answers || die "the registry does not listen: $(tail -n 3 "$registry_dir/log")"
+}
+
+# The certificate tells it from another registry at that port. Its network may not exist yet.
+registry_answers() {
+  curl -sS --noproxy '*' --cacert "$registry_dir/ca.crt" --connect-to ::127.0.0.1: "https://$registry_ip:5000/v2/"
 }
 
 stop_registry() {
