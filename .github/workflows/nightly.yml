@@ -33,9 +33,10 @@ jobs:
     permissions:
       actions: read
       contents: read
+    # The same as in ci.yml.
     container:
       image: rust:1.100-bookworm
-      options: --privileged --volume /var/tmp/kit-lab
+      options: --privileged --init --cgroupns host --volume /var/tmp/kit-lab
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
