@@ -241,7 +241,7 @@ fn is_caught(mutation: &Mutation, copy: &Path) -> bool {
     let output = Command::new(env!("CARGO"))
         .args([
             "test",
-            "--offline",
+            "--locked",
             "--config=profile.dev.debug=false",
             "-p",
             package,
