@@ -38,6 +38,12 @@ apt_need() (
   return $rc
 )
 
+# Creates a virtual environment of Python. Debian ships the module for that in a package of its own.
+new_venv() { # DIRECTORY
+  python3 -c 'import ensurepip' 2>/dev/null || apt_need no-such-program=python3-venv
+  python3 -m venv "$1"
+}
+
 # Prints the first Debian archive in the apt configuration of this host.
 debian_mirror() {
   # shellcheck disable=SC2016  # apt expands it
