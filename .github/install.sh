@@ -11,7 +11,8 @@ fail() {
 
 download() { # NAME FILE
   if command -v curl >/dev/null; then
-    curl -gfsSL --proto-redir =https -o "$2" "$downloads/$1"
+    # Unlike wget, curl would wait for ever for a server that stops sending.
+    curl -gfsSL --proto-redir =https --speed-time 60 -o "$2" "$downloads/$1"
   elif command -v wget >/dev/null; then
     # With -q, wget would not say why it fails.
     log=$(wget -O "$2" "$downloads/$1" 2>&1) || { printf '%s\n' "$log" | tail -n 3 >&2; false; }
