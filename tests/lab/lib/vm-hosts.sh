@@ -26,7 +26,7 @@ share_packages() {
 
 create_hosts() {
   local n
-  apt_need jq=jq debugfs=e2fsprogs
+  apt_need debugfs=e2fsprogs
   [ -e "$images/light-trixie.img" ] || "$LAB_HOME/machines/vm-image-light"
   share_packages
   mkdir "$dir/bin" && ln -s "$kitc" "$dir/bin/kitc"

@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # Sourced by the drills on virtual machines. Creates $dir, with a copy of kitc that machines can download. At the end, stops the machines and removes $dir.
 need_kitc --features aws
+apt_need jq=jq
 vm=$LAB_HOME/vm
 dir=$(mktemp -d)
 # The log of the lab says why a machine has ended, and the next start overwrites it.
