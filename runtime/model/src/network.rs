@@ -208,7 +208,7 @@ pub fn describe_closed_port(
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NetworkFacts {
-    /// Ports at which it answers probes now.
+    /// Ports at which it answers probes now, and has since its last report.
     pub listens: BTreeSet<SwarmPort>,
     /// True if it has a task in an encrypted overlay network, and answers probes of ESP.
     pub uses_esp: bool,

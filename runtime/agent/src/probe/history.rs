@@ -17,11 +17,27 @@ pub(super) struct Round {
     pub(super) mtu: Option<u32>,
 }
 
+impl Round {
+    /// True if the node was alive. ESP also counts as open when it is not probed.
+    fn has_answer(&self) -> bool {
+        let mut ports = self.ports.iter();
+        ports.any(|(port, is_open)| *is_open && *port != SwarmPort::Esp)
+    }
+}
+
+/// Rounds in a row in which a port has not answered.
+#[derive(Debug)]
+struct Failure {
+    /// End of the first round after the node's last known report.
+    at: Instant,
+    /// Number of the node's reports that have followed one of these rounds.
+    reports: u32,
+}
+
 #[derive(Debug)]
 struct Path {
     probed_at: Instant,
-    /// Ports that do not answer, with the end of the first round in which they failed.
-    failing: BTreeMap<SwarmPort, Instant>,
+    failing: BTreeMap<SwarmPort, Failure>,
     closed: BTreeSet<SwarmPort>,
     /// MTU of the last round, and the last one that two rounds in a row have measured.
     last_mtu: Option<u32>,
@@ -35,7 +51,8 @@ pub(super) struct History(BTreeMap<NodeId, Path>);
 impl History {
     /// Adds a round that has ended at `now`. At `reported_at`, the node said that it listens.
     ///
-    /// A port is closed if it has failed before and after such a report.
+    /// A port is closed if it has failed before and after such a report. A node that answers at no
+    /// port may have died since, so it must report once more.
     pub(super) fn add(&mut self, node: NodeId, round: &Round, reported_at: Instant, now: Instant) {
         let path = self.0.entry(node).or_insert_with(|| Path {
             probed_at: now,
@@ -51,8 +68,17 @@ impl History {
             .retain(|port| round.ports.get(port) != Some(&true));
         path.failing
             .retain(|port, _| fails(port) || path.closed.contains(port));
+        let needed_reports = if round.has_answer() { 1 } else { 2 };
         for port in round.ports.keys().filter(|port| fails(port)) {
-            if *path.failing.entry(*port).or_insert(now) < reported_at {
+            let failure = path.failing.entry(*port).or_insert(Failure {
+                at: now,
+                reports: 0,
+            });
+            if failure.at < reported_at {
+                failure.at = now;
+                failure.reports += 1;
+            }
+            if failure.reports >= needed_reports {
                 path.closed.insert(*port);
             }
         }
@@ -100,12 +126,20 @@ mod tests {
     use super::*;
 
     /// Returns the facts after rounds of: its second, that of the node's report, and its MTU. A
-    /// round without an MTU has lost all packets.
+    /// round without an MTU has lost all packets to the data path, but reached the port of gossip.
     fn after(rounds: &[(u64, u64, Option<u32>)]) -> NetworkFacts {
+        after_rounds(rounds, true)
+    }
+
+    fn after_rounds(rounds: &[(u64, u64, Option<u32>)], has_gossip: bool) -> NetworkFacts {
         let (mut history, start) = (History::default(), Instant::now());
         let at = |second| start + Duration::from_secs(second);
         for &(second, reported, mtu) in rounds {
-            let ports = [(SwarmPort::DataPath, mtu.is_some())].into();
+            let ports = BTreeMap::from([
+                (SwarmPort::DataPath, mtu.is_some()),
+                (SwarmPort::GossipTcp, has_gossip),
+                (SwarmPort::Esp, true),
+            ]);
             history.add("n1".into(), &Round { ports, mtu }, at(reported), at(second));
             history.end_round(at(second));
         }
@@ -123,6 +157,18 @@ mod tests {
     fn node_that_has_died_has_no_closed_port() {
         let facts = after(&[(10, 5, None), (30, 5, None)]);
         assert!(facts.closed.is_empty() && !facts.is_settled);
+    }
+
+    #[test]
+    fn node_that_hangs_and_dies_after_its_next_report_has_no_closed_port() {
+        let facts = after_rounds(&[(10, 5, None), (30, 25, None), (50, 25, None)], false);
+        assert!(facts.closed.is_empty() && !facts.is_settled);
+    }
+
+    #[test]
+    fn node_that_keeps_reporting_may_have_only_closed_ports() {
+        let facts = after_rounds(&[(10, 5, None), (30, 25, None), (50, 45, None)], false);
+        assert_eq!(facts.closed.len(), 2);
     }
 
     #[test]

@@ -2,8 +2,7 @@
 //! arrives. The managers name the nodes to probe, and get the results with the node's facts.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader};
+use std::io;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
@@ -17,9 +16,12 @@ use tokio::time::Instant;
 
 use self::echo::{Carrier, Echo, Responder, SMALLEST};
 use self::history::{History, Round};
+use self::listeners::SteadyListeners;
+pub(crate) use self::listeners::listeners;
 
 mod echo;
 mod history;
+mod listeners;
 
 /// Timeout of a TCP connection. Linux repeats the first packet after one second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -42,6 +44,7 @@ pub(crate) struct Prober {
     data_path_port: watch::Sender<Option<u16>>,
     /// True while this node has a task in an encrypted overlay network.
     pub(crate) uses_esp: bool,
+    listeners: SteadyListeners,
     history: History,
     /// Number of nodes in the last round. None before the first one.
     probed: Option<u32>,
@@ -63,6 +66,7 @@ impl Prober {
             responder,
             data_path_port,
             uses_esp: false,
+            listeners: SteadyListeners::default(),
             history: History::default(),
             probed: None,
             gossip_probed_at: BTreeMap::new(),
@@ -79,10 +83,10 @@ impl Prober {
     }
 
     /// Returns the results so far, and the ports that other nodes may probe.
-    pub(crate) fn facts(&self, data_path_ip: Option<IpAddr>) -> NetworkFacts {
+    pub(crate) fn facts(&mut self, data_path_ip: Option<IpAddr>) -> NetworkFacts {
         let data_path_port = *self.data_path_port.borrow();
-        let tcp = listeners();
-        let has_tcp = |port: SwarmPort| tcp.contains_key(&port.number(0));
+        let tcp = self.listeners.ports();
+        let has_tcp = |port: SwarmPort| tcp.contains(&port.number(0));
         let answers_udp = !self.responder.is_empty() && data_path_port.is_some();
         let listens = |port: &SwarmPort| match port {
             SwarmPort::GossipUdp | SwarmPort::DataPath => {
@@ -278,29 +282,6 @@ where
     good
 }
 
-/// Returns the TCP ports at which this machine listens, each with the number of connections that
-/// wait to be accepted.
-pub(crate) fn listeners() -> BTreeMap<u16, u32> {
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter();
-    let tables = tables.filter_map(|path| File::open(path).ok());
-    tables
-        .flat_map(|file| listeners_in(BufReader::new(file)))
-        .collect()
-}
-
-/// Reads a table such as `/proc/net/tcp`. Linux lists the listeners first, so the connections of a
-/// busy machine are not read.
-fn listeners_in(table: impl BufRead) -> impl Iterator<Item = (u16, u32)> {
-    const LISTEN: &str = "0A";
-    let rows = table.lines().map_while(Result::ok).skip(1);
-    rows.map_while(|row| {
-        let (_, local, _, state, queues) = row.split_whitespace().next_tuple()?;
-        let port = u16::from_str_radix(local.rsplit(':').next()?, 16).ok()?;
-        let waiting = u32::from_str_radix(queues.rsplit(':').next()?, 16).ok()?;
-        (state == LISTEN).then_some((port, waiting))
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -311,16 +292,5 @@ mod tests {
             let found = largest_packet(limit, async |size| size <= path).await;
             assert_eq!(found, path);
         }
-    }
-
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn listening_port_is_found_and_a_client_is_not() {
-        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = server.local_addr().unwrap();
-        let client = std::net::TcpStream::connect(address).unwrap();
-        let ports = listeners();
-        assert_eq!(ports.get(&address.port()), Some(&1));
-        assert!(!ports.contains_key(&client.local_addr().unwrap().port()));
     }
 }
