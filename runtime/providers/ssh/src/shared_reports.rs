@@ -62,6 +62,14 @@ fn is_at_rest(list: &HostList, ip: IpAddr, reports: &Reports) -> bool {
     })
 }
 
+/// Returns the reports of the hosts that are at rest in each of the managers' `shared` reports.
+/// Those differ in age, so a failure in any of them may be the latest news.
+fn reports_at_rest(list: &HostList, shared: &[Reports]) -> Reports {
+    let mut reports = shared.first().cloned().unwrap_or_default();
+    reports.retain(|ip, _| shared.iter().all(|one| is_at_rest(list, *ip, one)));
+    reports
+}
+
 impl SshProvider {
     /// Like [`Self::observe`], but an operator does not log in to a worker that the leader has just
     /// found at rest.
@@ -76,22 +84,19 @@ impl SshProvider {
         };
         reports.retain(|ip, _| list.hosts.contains_key(ip));
         if !list.hosts.keys().all(|ip| self.has_connection(*ip)) {
-            for shared in self
-                .recent_reports_of(&answering_managers(&list, &reports))
-                .await
-            {
-                let is_enough = |ip: IpAddr| {
-                    is_at_rest(&list, ip, &shared)
-                        && !self.is_manager(ip)
-                        && self
-                            .targets
-                            .lock()
-                            .get(&ip)
-                            .is_none_or(|it| it.login == list.hosts[&ip].login)
-                        && !self.has_connection(ip)
-                };
-                reports.extend(shared.clone().into_iter().filter(|(ip, _)| is_enough(*ip)));
-            }
+            let managers = answering_managers(&list, &reports);
+            let shared = self.recent_reports_of(&managers).await;
+            let needs_no_login = |ip: IpAddr| {
+                !self.is_manager(ip)
+                    && self
+                        .targets
+                        .lock()
+                        .get(&ip)
+                        .is_none_or(|it| it.login == list.hosts[&ip].login)
+                    && !self.has_connection(ip)
+            };
+            let at_rest = reports_at_rest(&list, &shared).into_iter();
+            reports.extend(at_rest.filter(|(ip, _)| needs_no_login(*ip)));
         }
         let others = Vec::from_iter(
             list.hosts
@@ -189,6 +194,20 @@ mod tests {
         assert!(!is_at_rest_after(
             |it| it.problem = Some(kit_model::HostProblem::DockerDown)
         ));
+    }
+
+    #[test]
+    fn worker_needs_a_login_if_one_manager_has_lost_it() {
+        let list = HostList {
+            version: 1,
+            ..three_hosts()
+        };
+        let report = crate::provider::tests::running(list.hosts[&ip(3)].address.as_str(), false);
+        let running = Reports::from([(ip(3), report)]);
+        let lost = Reports::from([(ip(3), Err(crate::provider::NoReport("off".to_owned())))]);
+        let both = [running.clone(), running.clone()];
+        assert_eq!(reports_at_rest(&list, &both), running);
+        assert!(reports_at_rest(&list, &[running, lost]).is_empty());
     }
 
     #[test]
