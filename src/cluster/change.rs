@@ -10,7 +10,7 @@ use kit_operator::{Changed, Operator, Order, Review};
 use crate::cluster::notices;
 use crate::output::progress::ProgressDisplay;
 use crate::output::{confirm, plan};
-use crate::{Console, Exit, Failure};
+use crate::{Console, Exit, Failure, interrupt};
 
 /// Default of `--timeout`, with the default `start_timeout`.
 pub(crate) const TIMEOUT: Duration = Duration::from_mins(30);
@@ -129,10 +129,17 @@ impl ChangeArgs {
             let time_limit = self
                 .timeout
                 .unwrap_or_else(|| spec.time_for_starts(TIMEOUT));
-            ProgressDisplay::of(&spec.moves, async |progress| {
-                operator.follow(&spec, time_limit, progress).await
-            })
-            .await?;
+            let progress = ProgressDisplay::new(&spec.moves);
+            let follow = operator.follow(&spec, time_limit, &progress);
+            // The same command would reboot, replace or roll back once more.
+            let help = format!(
+                "the managers continue, so do not repeat the command; `{}` shows the progress",
+                Kitc::Status
+            );
+            interrupt::or_fail_with_children(follow)
+                .await
+                .map_err(|interrupted| interrupted.with_help(help))??;
+            drop(progress);
             console.print(&operator.report(Some(&spec)).await?.headline())?;
         }
         Ok(Exit::Success)

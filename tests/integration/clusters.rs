@@ -1388,6 +1388,25 @@ fn typos_change_nothing() {
     );
 }
 
+#[test]
+fn interrupted_wait_does_not_advise_a_second_replacement() {
+    let cluster = Cluster::applied();
+    let mut command = cluster.command(&["replace", "workers.1", "--yes", "--wait"]);
+    let mut child = command
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("kitc starts");
+    let stderr = BufReader::new(child.stderr.take().expect("a pipe"));
+    let mut lines = stderr.lines().map_while(Result::ok);
+    assert!(lines.any(|line| line.contains("machines up to date")));
+    let process = rustix::process::Pid::from_child(&child);
+    rustix::process::kill_process(process, rustix::process::Signal::INT).expect("it runs");
+    let error = Vec::from_iter(lines).join("\n");
+    child.wait().expect("it ends");
+    assert!(error.contains("do not repeat the command"), "{error}");
+}
+
 /// A lost volume is replaced only after the operator's confirmation, and an existing one is kept
 /// despite it.
 #[test]
