@@ -1407,6 +1407,17 @@ fn interrupted_wait_does_not_advise_a_second_replacement() {
     assert!(error.contains("do not repeat the command"), "{error}");
 }
 
+#[test]
+fn plan_does_not_keep_a_volume_whose_replacement_is_approved() {
+    let cluster = Cluster::applied();
+    cluster.ok(&["pause"]);
+    cluster.ok(&["simulate", "kill", "managers.m2"]);
+    let plan = || cluster.ok(&["plan", FILE]);
+    assert!(plan().contains("keeps volume"), "{}", plan());
+    cluster.ok(&["replace", "managers.m2", "--new-volume", "--yes"]);
+    assert!(plan().contains("retires volume"), "{}", plan());
+}
+
 /// A lost volume is replaced only after the operator's confirmation, and an existing one is kept
 /// despite it.
 #[test]

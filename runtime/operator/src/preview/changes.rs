@@ -217,10 +217,19 @@ fn volume_note(address: &Address, inventory: &Inventory, state: Option<&ClusterS
     let has_left = members
         .zip(address.within_group())
         .is_some_and(|(members, id)| !members.contains_key(id));
+    let approvals = state.iter().flat_map(|state| &state.approvals);
+    let mut own = approvals.filter(|approval| approval.address() == address);
+    let gets_another = own.any(|approval| match approval {
+        // The leader withdraws this approval if the member is healthy.
+        Approval::ReplaceVolume(_) => inventory
+            .live_machines_of(address)
+            .all(|it| is_terminating(&it)),
+        _ => approval.restoration().is_some(),
+    });
     match inventory.volume_of(address) {
         None => String::new(),
         // A member that joins an ensemble again gets the data of the others.
-        Some(volume) if has_left => format!("; retires volume {}", volume.id),
+        Some(volume) if has_left || gets_another => format!("; retires volume {}", volume.id),
         Some(_) if inventory.self_reported => "; keeps Docker's data".into(),
         // It has no data yet, and the provider may replace it.
         Some(_) if state.is_none() && !kit_planner::is_formed(inventory) => String::new(),
