@@ -88,7 +88,8 @@ impl DataArgs {
     ) -> Result<Backup, Failure> {
         let compiled = input.with_given_secrets(console)?;
         let spec = Revision::of(&compiled.graph)?.spec;
-        let help = "no Swarm answers, so add the secrets of `backup`, each as --secret NAME=@FILE";
+        let help = "no Swarm answers, so add the parameters of `backup`: each as --set NAME=VALUE, \
+                    or as --secret NAME=@FILE";
         let settings = spec
             .repository()
             .ok_or_else(|| no_repository(BAD_BACKUP).with_help(help))?;
