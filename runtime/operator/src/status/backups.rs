@@ -5,8 +5,8 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use kit_controller::PublishedMonitor;
 use kit_model::{
-    Address, BackupFacts, BackupSummary, Kitc, SwarmService, SwarmView, Timestamp, short_duration,
-    short_size,
+    Address, BackupFacts, BackupSummary, Kitc, Node, SwarmService, SwarmView, Timestamp,
+    short_duration, short_size,
 };
 use kit_system::codes::{DATA_NOT_RESTORED, NO_GOOD_BACKUP};
 use serde::Serialize;
@@ -192,8 +192,11 @@ impl Report {
             for member in members.unique().filter(|_| !service.skips_backup) {
                 let facts = reported(&member);
                 let mut backup = BackupReport::new(Some(&service.name), &member, facts, every, now);
-                // A member with a new disk may not have read its repository yet.
-                backup.known &= backup.last_good.is_some() || !state.is_held(&member);
+                // A member with a new disk may not have read its repository yet, and one that is
+                // down may have taken a backup after its last report.
+                let is_current =
+                    !state.is_held(&member) && swarm.nodes_of(&member).any(Node::is_ready);
+                backup.known &= backup.last_good.is_some() || is_current;
                 if schedule.is_none() {
                     backup.known = true;
                 } else if facts.is_none()
