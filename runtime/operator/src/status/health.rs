@@ -410,7 +410,11 @@ _ if self.needs_recovery => {}
                 Kitc::docker(["service", "inspect", "--pretty", name.as_str()]),
             )
         }));
-        causes.extend(self.next_step().map(|next| remark(next.to_string())));
+        // Its sentence refers to the lines above it.
+        let next = self
+            .next_step()
+            .filter(|next| **next != Next::Waits || !causes.is_empty());
+        causes.extend(next.map(|next| remark(next.to_string())));
         causes
     }
 
