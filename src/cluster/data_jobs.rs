@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::process::Stdio;
 
 use kit_backup::{Job, Message, Outcome, StoredBackup};
-use kit_model::{Address, Kitc, Repository, Timestamp, short_duration, short_size};
+use kit_model::{Address, Kitc, Repository, Timestamp, short_age, short_size};
 use kit_operator::{DataLayout, Operator};
 use kit_system::own_program::KITC;
 use kit_system::process::{MAX_FILE_BYTES, MAX_STDERR_BYTES, all_of, last_error_line};
@@ -159,7 +159,7 @@ pub(crate) fn describe(backup: &StoredBackup, now: Timestamp) -> String {
         "{} of {}, {} old, {}, {}",
         backup.short_id(),
         timestamp::date_and_second(summary.taken_at),
-        short_duration(now - summary.taken_at),
+        short_age(now - summary.taken_at),
         short_size(summary.bytes),
         summary.consistency
     )

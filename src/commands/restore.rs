@@ -126,7 +126,7 @@ impl Restore {
             console.out(),
             "the backup is intact: {}, {} old",
             describe(backup),
-            kit_model::short_duration(operator.now().wall - origin.taken_at)
+            kit_model::short_age(operator.now().wall - origin.taken_at)
         )?;
         if operator.check_restore(origin, spec).await? == RestoreStage::Needed {
             writeln!(

@@ -138,7 +138,7 @@ pub use network::{
 };
 pub use operation::{Batch, Operation, OperationKind, Phase};
 pub use plain_text::plain_text;
-pub use plan::{BlockedCondition, Condition, Plan, Step, short_duration};
+pub use plan::{BlockedCondition, Condition, Plan, Step, short_age, short_duration};
 pub use policy::Policy;
 pub use probes::{
     Agreement, Endpoint, Probe, ProbeFacts, WITNESSES, WitnessOrder, WitnessReport, WitnessResults,

@@ -796,6 +796,24 @@ impl Condition {
     }
 }
 
+/// Formats an age like [`short_duration`], but rounded down.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// assert_eq!(kit_model::short_age(Duration::from_mins(121)), "2h");
+/// assert_eq!(kit_model::short_duration(Duration::from_mins(121)), "3h");
+/// ```
+#[must_use]
+pub fn short_age(age: Duration) -> String {
+    let unit = match age.as_secs() {
+        0..120 => 1,
+        120..7200 => 60,
+        _ => 3600,
+    };
+    short_duration(Duration::from_secs(age.as_secs() / unit * unit))
+}
+
 /// Formats a duration as `12s`, `4m` or `3h`, rounded up.
 #[must_use]
 pub fn short_duration(duration: Duration) -> String {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use kit_controller::PublishedMonitor;
 use kit_model::{
-    Address, BackupFacts, BackupSummary, Kitc, Node, SwarmService, SwarmView, Timestamp,
+    Address, BackupFacts, BackupSummary, Kitc, Node, SwarmService, SwarmView, Timestamp, short_age,
     short_duration, short_size,
 };
 use kit_system::codes::{DATA_NOT_RESTORED, NO_GOOD_BACKUP};
@@ -81,7 +81,7 @@ impl BackupReport {
                 .map(|age| {
                     format!(
                         "the last good backup is {} old, and one is due every {}",
-                        short_duration(age),
+                        short_age(age),
                         short_duration(every)
                     )
                 })
@@ -105,7 +105,7 @@ impl BackupReport {
         let state = match self.last_good {
             Some(it) => format!(
                 "{} old, {}, {}",
-                short_duration(now - it.taken_at),
+                short_age(now - it.taken_at),
                 short_size(it.bytes),
                 it.consistency
             ),

@@ -1,7 +1,7 @@
 //! Health of a cluster and its members, in the words of `kitc status`, the web page and the
 //! metrics.
 
-use kit_model::{Condition, Kitc, MachineState, OperationKind, ServiceShortage, short_duration};
+use kit_model::{Condition, Kitc, MachineState, OperationKind, ServiceShortage, short_age};
 use kit_planner::Next;
 use serde::Serialize;
 use strum::IntoStaticStr;
@@ -296,7 +296,7 @@ impl Report {
         let Some(commit) = &self.commit else {
             return Some(format!("Revision {revision}"));
         };
-        let age = short_duration(self.observed_at - commit.at);
+        let age = short_age(self.observed_at - commit.at);
         Some(format!(
             "Revision {revision}, committed {age} ago by {}",
             commit.by
