@@ -444,20 +444,16 @@ impl Apply {
             }
             return Err(operator.needs_a_manager(&revision.spec).await.into());
         }
-        let mut planned = match operator {
+        let planned = match operator {
             Some(operator) => {
-                with_sizes(
-                    operator.plan_apply(revision).await?,
-                    &operator,
-                    &self.cluster_args,
-                )
-                .await
+                let plan = match &evicted {
+                    Some(address) => operator.plan_eviction(revision, address).await?,
+                    None => operator.plan_apply(revision).await?,
+                };
+                with_sizes(plan, &operator, &self.cluster_args).await
             }
             None => DryRun::of_nothing(revision),
         };
-        if let Some(address) = &evicted {
-            planned.describe_eviction(&address.current(&revision.spec.moves));
-        }
         compiled.check_base_revision(&planned)?;
         if self.is_edit && planned.base.is_none() {
             let why = format!("cluster {} was destroyed", planned.cluster);

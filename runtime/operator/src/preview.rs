@@ -16,7 +16,7 @@ use itertools::{Itertools as _, chain};
 use kit_graph::Moves;
 use kit_model::{
     Address, ClusterClaim, ClusterState, ClusterUid, Condition, ControllerIdentity, Difference,
-    Generation, Inventory, Kitc, Now, Plan, RevisionId, Spec, Wording,
+    Generation, Inventory, Kitc, NodeState, Now, Plan, RevisionId, Spec, Wording,
 };
 use kit_planner::{ChangeRefused, Move, ReconcileState, RetryTracker};
 use kit_provider::Revision;
@@ -203,13 +203,6 @@ impl DryRun {
         Self::new(new, None, inventory).with_plan(plan, inventory.wording())
     }
 
-    /// Describes the removal of the host with this current address as an eviction.
-    pub fn describe_eviction(&mut self, address: &Address) {
-        for change in self.changes.iter_mut().filter(|it| it.address == *address) {
-            changes::EVICT_HOST.clone_into(&mut change.why);
-        }
-    }
-
     /// Returns the plan for a cluster that does not exist yet.
     #[must_use]
     pub fn of_nothing(new: &Revision) -> Self {
@@ -282,7 +275,30 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer, or the Swarm was initialized and no manager answers.
     pub async fn dry_run(&self, new: &Revision) -> Result<DryRun> {
+        let view = self.view_with_contents(Some(&new.spec)).await?;
+        self.dry_run_in(view, new).await
+    }
+
+    /// Like [`Self::dry_run`], with the eviction of a member that `new` lacks. Its node counts as
+    /// down, because nothing is copied from it.
+    ///
+    /// # Errors
+    /// The same as those of [`Self::dry_run`].
+    pub async fn plan_eviction(&self, new: &Revision, evicted: &Address) -> Result<DryRun> {
         let mut view = self.view_with_contents(Some(&new.spec)).await?;
+        let nodes = view.swarm.iter_mut().flat_map(|swarm| &mut swarm.nodes);
+        for node in nodes.filter(|node| node.address.as_ref() == Some(evicted)) {
+            node.state = NodeState::Down;
+        }
+        let mut plan = self.dry_run_in(view, new).await?;
+        let current = evicted.current(&new.spec.moves);
+        for change in plan.changes.iter_mut().filter(|it| it.address == current) {
+            changes::EVICT_HOST.clone_into(&mut change.why);
+        }
+        Ok(plan)
+    }
+
+    async fn dry_run_in(&self, mut view: ClusterView, new: &Revision) -> Result<DryRun> {
         let repair = self.load_committed(&mut view, &new.spec).await?;
         let inventory = view.require_inventory()?;
         if !kit_planner::is_formed(inventory) {
