@@ -320,6 +320,11 @@ impl Operator {
         if plan.paused.as_deref() == Some(kit_planner::RESTORE_PAUSE) {
             // The end of the restore orders the repairs that they ask for.
             plan.conditions.clear();
+            // The restored Swarm has not yet noticed which of its nodes are gone.
+            let moves = &mut plan.review.forecast.data_moves;
+            moves.retain(|it| {
+                it.obstacle.is_some() || inventory.running_machine_of(&it.from).is_some()
+            });
         }
         if plan.refused.is_none()
             && let Err(error) = self.check_swarm_settings(&view, &new.spec).await
