@@ -120,7 +120,7 @@ impl<'a> DataJobs<'a> {
     ) {
         for member in self.layout.former_homes(service, home) {
             let member = self.name_of(&member);
-            console.warn(&format!("{service} has also run on {member}; the backups of that time need `--from {member}`"));
+            console.warn(&format!("{service} has also run on {member}; the backups of that time may be newer, and need `--from {member}`"));
         }
     }
 

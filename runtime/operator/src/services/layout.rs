@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kit_model::{Address, Node, NodeId, Role, ServiceMode, Spec, SwarmService, SwarmView};
+use kit_model::{
+    Address, DataMoves, Node, NodeId, Role, ServiceMode, Spec, SwarmService, SwarmView,
+};
 use kit_planner::RESTORE_PAUSE;
 use kit_swarm::ServiceDefinition;
 
@@ -61,24 +63,36 @@ fn was_assigned(service: &SwarmService, node: &NodeId) -> bool {
     tasks.any(|task| task.node.as_ref() == Some(node)) || service.is_stopped_on(node)
 }
 
+/// Returns the members from which the data of `service` has yet to move. They need no node that
+/// reports it, which a restored Swarm may lack.
+fn sources_of_moves<'a>(
+    service: &'a SwarmService,
+    moves: &'a DataMoves,
+) -> impl Iterator<Item = &'a Address> {
+    let homes = moves.homes.iter();
+    homes.filter_map(|(label, home)| label.places_data_of(service).then_some(home))
+}
+
 impl DataLayout {
-    /// Returns the other members with an old copy of a service that has one replica, on `home`. Any
+    /// Returns the other members with a copy of a service that has one replica, on `home`. Any
     /// node can report such a copy, so only a person may choose its backups.
     #[must_use]
     pub fn former_homes(&self, name: &str, home: &Address) -> BTreeSet<Address> {
-        let Ok(swarm) = &self.view.swarm else {
+        let (Ok(swarm), Some(state)) = (&self.view.swarm, self.view.state()) else {
             return BTreeSet::new();
         };
-        swarm
-            .workload
-            .services()
-            .iter()
-            .filter(|service| {
-                service.name == name && matches!(service.mode, ServiceMode::Replicated(0 | 1))
-            })
-            .flat_map(|service| &service.used_nodes)
-            .filter_map(|node| swarm.node(node)?.address.clone())
-            .filter(|member| member != home)
+        let mut services = swarm.workload.services().iter();
+        let Some(service) = services.find(|service| {
+            service.name == name && matches!(service.mode, ServiceMode::Replicated(0 | 1))
+        }) else {
+            return BTreeSet::new();
+        };
+        let nodes = service.used_nodes.iter();
+        nodes
+            .filter_map(|node| swarm.node(node)?.address.as_ref())
+            .chain(sources_of_moves(service, &state.data_moves))
+            .filter(|member| *member != home)
+            .cloned()
             .collect()
     }
 
@@ -184,9 +198,26 @@ impl Operator {
 
 #[cfg(test)]
 mod tests {
-    use kit_model::{ServiceMode, ServiceStop};
+    use kit_model::{LocalData, NodeLabel, ServiceMode, ServiceStop};
 
     use super::*;
+
+    #[test]
+    fn source_of_an_open_move_may_have_backups_without_a_node() {
+        let service = SwarmService {
+            constraints: vec!["node.labels.database==true".to_owned()],
+            data: vec![LocalData::Volume("db".to_owned())],
+            ..SwarmService::new("db", ServiceMode::Replicated(1))
+        };
+        let homes = [("database", "db.d2"), ("queue", "db.d3")];
+        let moves = DataMoves {
+            homes: homes
+                .map(|(label, home)| (NodeLabel::new(label, "true"), home.into()))
+                .into(),
+            ..DataMoves::default()
+        };
+        assert!(sources_of_moves(&service, &moves).eq([&Address::from("db.d2")]));
+    }
 
     #[test]
     fn reported_volume_gives_no_right_to_a_definition() {
