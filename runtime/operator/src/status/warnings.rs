@@ -2,8 +2,8 @@
 
 use kit_model::{
     Address, Availability, BUDGET_LABEL, ClusterState, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard,
-    GroupSpec, Kitc, Monitoring, ORDER_LABEL, SCALE_DOWN_LABEL, START_FIRST, Spec, SwarmView,
-    Workload, overlap,
+    GroupSpec, Kitc, Monitoring, ORDER_LABEL, SCALE_DOWN_LABEL, START_FIRST, Spec, SwarmService,
+    SwarmView, Workload, overlap,
 };
 
 use super::conditions::list;
@@ -100,6 +100,12 @@ pub(super) fn container_warnings(swarm: &SwarmView) -> impl Iterator<Item = Stri
     })
 }
 
+/// True if only its pin keeps a service from one of the nodes.
+fn is_kept_by_pin_alone(service: &SwarmService, swarm: &SwarmView) -> bool {
+    let mut nodes = swarm.nodes.iter();
+    nodes.any(|node| service.fits_with(&node.id, &node.labels) && !service.fits(node))
+}
+
 /// Returns warnings about services that cannot be read, labels that Kit ignores, and finished jobs.
 fn service_warnings(swarm: &SwarmView) -> Vec<String> {
     if let Workload::Unreadable(why) = &swarm.workload {
@@ -150,7 +156,7 @@ fn service_warnings(swarm: &SwarmView) -> Vec<String> {
         }
         if service.is_pinned_to_image() {
             warnings.push(format!("service {name} is pinned to the nodes that have {}, because another node cannot pull it. Kit removes the pin after the change of its node", service.image_name()));
-        } else if service.pin.is_some() {
+        } else if is_kept_by_pin_alone(service, swarm) {
             warnings.push(format!(
                 "service {name} is pinned to its data. Do not deploy it now: that removes the \
                  pin, and it may start empty on another node"
@@ -163,4 +169,41 @@ fn service_warnings(swarm: &SwarmView) -> Vec<String> {
         }
     }
     warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use kit_model::ServiceMode;
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    fn warns_about_pin(constraints: &[&str]) -> bool {
+        let node = |(id, labels)| {
+            let node = json!({
+                "id": id, "labels": labels, "role": "worker", "availability": "active",
+                "state": "ready", "running_tasks": 0, "version": 1,
+            });
+            from_value(node).unwrap()
+        };
+        let pin = json!({ "nodes": { "db.d1": "n1" }, "most_per_node": 1, "generation": 0 });
+        let service = SwarmService {
+            constraints: constraints.iter().map(|&it| it.to_owned()).collect(),
+            pin: from_value(pin).unwrap(),
+            ..SwarmService::new("db", ServiceMode::Replicated(1))
+        };
+        let nodes = [("n1", json!({ "database": "true" })), ("n2", json!({}))];
+        let swarm = SwarmView {
+            nodes: nodes.map(node).into(),
+            workload: Workload::Services([service].into()),
+            ..SwarmView::default()
+        };
+        !service_warnings(&swarm).is_empty()
+    }
+
+    #[test]
+    fn deployment_is_a_risk_only_if_another_node_fits_without_the_pin() {
+        assert!(warns_about_pin(&[]));
+        assert!(!warns_about_pin(&["node.labels.database==true"]));
+    }
 }
