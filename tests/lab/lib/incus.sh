@@ -13,7 +13,8 @@ LAB_POLL_S=0.2
 
 use_kitc() {
   need_kitc
-  export PATH=${kitc%/*}:$PATH KIT_PARAM_IMAGE=node
+  put_kitc_on_path
+  export KIT_PARAM_IMAGE=node
 }
 
 # Runs the commands of a section of the page.

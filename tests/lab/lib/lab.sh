@@ -58,6 +58,13 @@ need_kitc() { # [OPTION OF CARGO...] : for the message if it is missing
   [ -x "$kitc" ] || die "no kitc at $kitc: cargo build${*:+ $*}"
 }
 
+# Lets the command `kitc` run $kitc, whose file may have another name, as in a release. Needs $dir.
+put_kitc_on_path() {
+  mkdir -p "${dir:?}/bin"
+  ln -sf "$(realpath "$kitc")" "$dir/bin/kitc"
+  export PATH=$dir/bin:$PATH
+}
+
 # Ends a drill that would wait in vain for a failpoint. Only a program that has them contains the name of their variable.
 need_failpoints() { grep -q KIT_FAILPOINTS "$kitc" || die "$kitc has no failpoints: this drill needs a debug build in \$KITC"; }
 
