@@ -38,8 +38,11 @@ pub(crate) async fn received() {
 /// Runs `work` until it ends, or fails at SIGINT or SIGTERM.
 pub(crate) async fn or_fail<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
     tokio::select! {
-        result = work => Ok(result),
+        // The handler must exist before `work` prints anything: until then, a signal ends the
+        // process without a message.
+        biased;
         () = received() => Err(failure()),
+        result = work => Ok(result),
     }
 }
 
