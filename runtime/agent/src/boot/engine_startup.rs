@@ -111,6 +111,7 @@ impl Machine<'_> {
     /// another configuration could join the Swarm.
     pub(super) async fn start_engine(&mut self) -> Result<(), BootError> {
         self.move_containerd().await;
+        self.delete_stale_vxlan().await;
         ImageStore(self.paths).configure().await?;
         let (config, document) = (self.paths.engine_config(), Some(&self.document));
         // On a host, the labels stay only until Docker has read them.

@@ -23,6 +23,7 @@ mod replaced_engine;
 mod restore;
 mod secrets;
 pub(crate) mod setup;
+mod stale_vxlan;
 pub(crate) mod state_volume;
 mod steps;
 

@@ -28,6 +28,7 @@ const CAUSES: &[(Probe, &str, &str)] = &[
     (Probe::Tasks, "logging", "Docker's log driver does not work"),
     (Probe::Tasks, "no space", "a disk or /run is full"),
     (Probe::Tasks, "iptables", "a reload of the firewall has removed Docker's rules"),
+    (Probe::Tasks, "vxlan interface: file exists", "Docker has left a VXLAN interface behind"),
     (Probe::Tasks, "network", "Docker's networks on the node are stale or full"),
     (Probe::Tasks, "not answer", "Docker or containerd hangs"),
     (Probe::Tasks, Task::HANGS, "Docker waits for a disk, a mount or a registry"),
