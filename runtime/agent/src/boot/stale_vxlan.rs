@@ -3,7 +3,7 @@
 //! Docker creates and deletes the interface of an overlay network in the host's namespace. If it
 //! ends in between, no task of that network starts on the node: "error creating vxlan interface:
 //! file exists". A restart of Docker does not help (moby/libnetwork#1765, seen with 26.1.5). An
-//! update makes this likely, because it stops Docker just after the last task has left.
+//! update can cause this, because it stops Docker just after the last task has left.
 
 use std::fs;
 use std::path::Path;
