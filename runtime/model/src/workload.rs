@@ -104,7 +104,8 @@ pub struct SwarmService {
     pub has_virtual_ip: bool,
     /// Why Docker may not replace a task that a drain stops.
     pub hazard: Option<DrainHazard>,
-    /// Its tasks, the oldest first, without those that ended normally.
+    /// Its tasks, the oldest first, without those that ended normally. A global service also has
+    /// the successors that Docker is about to create.
     pub tasks: Vec<Task>,
 }
 

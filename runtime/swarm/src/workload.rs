@@ -467,6 +467,7 @@ fn tasks_of(tasks: Vec<models::Task>) -> Vec<Task> {
             .slot
             .filter(|slot| *slot > 0)
             .ok_or_else(|| node.clone());
+        let is_global = slot.is_err() && node.is_some();
         let failures = failures_in_a_row.entry(slot).or_default();
         // A job wants its tasks to be complete, and a task waits for its restart delay as ready.
         let is_wanted = matches!(
@@ -496,12 +497,23 @@ fn tasks_of(tasks: Vec<models::Task>) -> Vec<Task> {
                 .take(MAX_ERROR_CHARS)
                 .collect()
         });
-        converted.extend(state.map(|state| Task {
-            node: node.map(NodeId::new),
+        let task_in = |state, error| Task {
+            node: node.clone().map(NodeId::new),
             state,
             error,
             reserved: task.spec.as_ref().map(reservations_of).unwrap_or_default(),
-        }));
+        };
+        converted.extend(state.map(|state| task_in(state, error)));
+        // Docker replaces a rejected task only at the end of its restart delay (26.1.5). A global
+        // service has no number of replicas, so without the successor it would look complete.
+        let is_due = matches!(task.desired_state, Some(Docker::READY | Docker::RUNNING));
+        if is_global && is_due && has_exited {
+            let state = match lacks_address || *failures >= Task::FAILURES_OF_A_LOOP {
+                true => TaskState::Restarting,
+                false => TaskState::Starting,
+            };
+            converted.push(task_in(state, None));
+        }
     }
     converted
 }
@@ -682,6 +694,45 @@ mod tests {
             states(&[next, failed("01", 2), failed("01.5", 1)]).await[2],
             TaskState::Starting
         );
+    }
+
+    #[tokio::test]
+    async fn global_service_wants_a_task_where_docker_has_yet_to_replace_one() {
+        let on_node = |seconds, desired, actual| {
+            let mut task = task(seconds, 0, desired, actual);
+            task["NodeID"] = json!("b");
+            task
+        };
+        let first = on_node("01", "shutdown", "rejected");
+        for (tasks, expected) in [
+            (
+                vec![on_node("01", "running", "failed")],
+                Some(TaskState::Starting),
+            ),
+            (
+                vec![first.clone(), on_node("02", "ready", "rejected")],
+                Some(TaskState::Restarting),
+            ),
+            // It has had no address since its creation.
+            (
+                vec![on_node("01", "running", "new")],
+                Some(TaskState::Restarting),
+            ),
+            (
+                vec![on_node("01", "running", "running")],
+                Some(TaskState::Running),
+            ),
+            // Docker has given up, or the node no longer fits.
+            (vec![first], None),
+        ] {
+            let agent = read(service(&json!({ "Global": {} }), &json!({})), &tasks).await;
+            let wanted = agent.tasks.iter().filter(|task| task.is_wanted());
+            assert_eq!(
+                Vec::from_iter(wanted.map(|task| (task.node.clone(), task.state))),
+                Vec::from_iter(expected.map(|state| (Some(NodeId::from("b")), state))),
+                "{tasks:?}"
+            );
+        }
     }
 
     #[tokio::test]
