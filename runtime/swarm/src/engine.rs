@@ -48,7 +48,7 @@ pub struct Engine {
     /// The negotiated version of its API, until it refuses that.
     api_version: Arc<Mutex<Option<DockerApiVersion>>>,
     /// Time that each request may need in addition, to connect.
-    connect_time: Duration,
+    pub(crate) connect_time: Duration,
     /// True if a person waits for the answers.
     pub(crate) is_patient: bool,
 }

@@ -402,7 +402,7 @@ impl OwnNode {
                 let engine = engine.clone();
                 async move { engine.info(QUERY_TIMEOUT).await }
             };
-            return own_node(first_answer(info, 2).await);
+            return own_node(first_answer(engine, info).await);
         }
         let answer = async { Ok(self.request_in_turn(engine).await) };
         let answer = engine.in_time(QUERY_TIMEOUT, answer).await;
@@ -438,9 +438,7 @@ async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &Arc<OwnNode>)
         let engine = engine.clone();
         async move { engine.manager_nodes().await }
     };
-    // At a constant interval, so that a new leader acts within a second. The list is cheap, but a
-    // patient client would have fifty open at an overloaded manager.
-    let answer = first_answer(managers, if engine.is_patient { 2 } else { 1 }).await;
+    let answer = first_answer(engine, managers).await;
     let is_own = match &answer {
         Ok(nodes) => nodes
             .iter()
@@ -453,11 +451,14 @@ async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &Arc<OwnNode>)
     leadership
 }
 
-/// Returns the first answer of several attempts. The time between them grows by `factor`, because
-/// Docker may finish each request.
+/// Returns the first answer of several attempts at `engine`.
+///
+/// A controller asks at a constant interval, so that a new leader acts within a second. For a
+/// patient client the interval grows, or it would have fifty requests open at an overloaded manager.
+/// Each attempt also gets the time to connect, because logins at the same time slow each other down.
 async fn first_answer<T, Attempt>(
+    engine: &Engine,
     attempt: impl Fn() -> Attempt,
-    factor: u32,
 ) -> Result<T, EngineError>
 where
     T: Send + 'static,
@@ -465,13 +466,14 @@ where
 {
     let mut attempts = JoinSet::new();
     let mut wait = SECOND_ATTEMPT;
+    let factor = if engine.is_patient { 2 } else { 1 };
     loop {
         attempts.spawn(attempt());
         tokio::select! {
             Some(answer) = attempts.join_next() => {
                 return answer.unwrap_or_else(|error| Err(EngineError::Silent(error.to_string())));
             }
-            () = sleep(wait) => wait = (wait * factor).min(QUERY_TIMEOUT),
+            () = sleep(engine.connect_time + wait) => wait = (wait * factor).min(QUERY_TIMEOUT),
         }
     }
 }
@@ -831,18 +833,34 @@ mod tests {
         assert_eq!(requests.iter().filter(|it| *it == "GET /info").count(), 1);
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn slow_engine_gets_few_requests() {
+    /// Returns the number of attempts if each one fails after `delay`.
+    async fn count_attempts(engine: &Engine, delay: Duration) -> u32 {
         let asked = AtomicU32::new(0);
         let attempt = || {
             asked.fetch_add(1, Ordering::Relaxed);
-            async {
-                sleep(QUERY_TIMEOUT).await;
+            async move {
+                sleep(delay).await;
                 Err::<(), _>(EngineError::Silent("no answer".to_owned()))
             }
         };
-        assert!(first_answer(attempt, 2).await.is_err());
-        assert_eq!(asked.into_inner(), 3);
+        assert!(first_answer(engine, attempt).await.is_err());
+        asked.into_inner()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_engine_gets_few_requests() {
+        let engine = Engine::at("docker.sock").with_patience();
+        assert_eq!(count_attempts(&engine, QUERY_TIMEOUT).await, 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn second_attempt_waits_for_the_login_of_the_first() {
+        let login = Duration::from_secs(7);
+        let engine = Engine::at("docker.sock")
+            .with_connect_time(login)
+            .with_patience();
+        assert_eq!(count_attempts(&engine, login).await, 1);
+        assert_eq!(count_attempts(&engine, login + QUERY_TIMEOUT).await, 2);
     }
 
     #[tokio::test]
