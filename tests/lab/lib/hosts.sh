@@ -54,7 +54,8 @@ prepare() {
   printf '#!/bin/sh\ndocker restart -t 0 "%s-${QUERY_STRING##*.}" >>%s/powered && printf "Content-Type: text/plain\\r\\n\\r\\nok"\n' "$name" "$dir" >bmc/cgi-bin/power
   chmod +x bin/ssh bmc/cgi-bin/power
   export PATH=$dir/bin:$PATH
-  docker network create --label kit.lab=network --subnet "$net.0/24" "$name" >/dev/null
+  docker network create --label kit.lab=network --subnet "$net.0/24" "$name" >/dev/null ||
+    die "cannot create the network $net.0/24. If another drill uses it, wait for its end"
   busybox httpd -f -p "$net.1:8623" -h bmc &
   background+=($!)
   POWER="sh\"\"\"curl -fsS http://$net.1:8623/cgi-bin/power?\$KIT_IP\"\"\""
