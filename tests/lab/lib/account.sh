@@ -5,12 +5,15 @@ need_kitc --features aws
 py() { AWS_ACCESS_KEY_ID=root "$LAB_HOME/apis/ec2/moto" python -c "$@"; }
 ctl() { "$LAB_HOME/hypervisor" ctl "$@" >/dev/null; }
 kit() { as_operator "$kitc" "$@"; }
+# Prints the filter of `docker ps` for this account's machines. The engine may also run those of a drill on Hetzner.
+account_filter() { jq -r '"label=kit.lab.run=" + .run' "$LAB_DIR/hypervisor/state.json"; }
+containers() { docker ps -q --no-trunc --filter "$(account_filter)"; }
 diagnose() {
   # The cause may be early in a log: `kitc apply` replaces machines that do not start, and then succeeds.
   tail -n 200 "$dir"/*.log 2>/dev/null | sed 's/^/      /'
   # Only this log says why the lab could not start a machine, such as a network that another drill uses.
   tail -n 20 "$LAB_DIR/hypervisor/log" | sed 's/^/      /'
-  for id in $(docker ps -q --filter label=kit.lab.instance); do
+  for id in $(containers); do
     echo "      $(docker inspect -f '{{.Name}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$id"):"
     docker exec "$id" sh -c 'tail -n 6 /var/log/cloud-init-output.log; tail -n 12 /var/log/kit-boot.log /var/log/kit.log' 2>/dev/null | sed 's/^/        /' || true
   done
