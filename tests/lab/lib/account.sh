@@ -6,7 +6,7 @@ py() { AWS_ACCESS_KEY_ID=root "$LAB_HOME/apis/ec2/moto" python -c "$@"; }
 ctl() { "$LAB_HOME/hypervisor" ctl "$@" >/dev/null; }
 kit() { as_operator "$kitc" "$@"; }
 # Prints the filter of `docker ps` for this account's machines. The engine may also run those of a drill on Hetzner.
-account_filter() { jq -r '"label=kit.lab.run=" + .run' "$LAB_DIR/hypervisor/state.json"; }
+account_filter() { echo "label=kit.lab.run=$(jq -r .run "$LAB_DIR/hypervisor/state.json" || echo none)"; }
 containers() { docker ps -q --no-trunc --filter "$(account_filter)"; }
 diagnose() {
   # The cause may be early in a log: `kitc apply` replaces machines that do not start, and then succeeds.
