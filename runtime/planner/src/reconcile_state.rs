@@ -796,6 +796,13 @@ impl ReconcileState {
         let Some(machine) = member.live().next() else {
             return;
         };
+        self.healthy_machines
+            .insert(address.clone(), machine.id.clone());
+        // Docker starts with the host. The agent, which probes the ports, starts after the boot.
+        let maintenance = seen.inventory.maintenance.get(&machine.id);
+        if maintenance.is_some_and(|it| it.is_pending) && seen.state.intent(address).is_some() {
+            return;
+        }
         let has_labels = member
             .node_of(machine)
             .is_none_or(|node| node.claims(address));
@@ -812,8 +819,6 @@ impl ReconcileState {
                 *confirmed_at + UNSEEN_REBOOT,
             );
         }
-        self.healthy_machines
-            .insert(address.clone(), machine.id.clone());
     }
 
     /// Removes requests that had a visible effect, or can no longer have one.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Timer {
     /// A manager, or a member with an operation or failures, is healthy. Level 1 with Kit's engine
     /// labels: before a boot has set them, the Swarm may report the state of the former machine.
+    /// It starts only after the maintenance of a host.
     Healthy,
     /// The node or service of a member is down, although its machine runs. Level 0 while the
     /// service lacks a majority of started members, so that the grace period begins with that.
